@@ -310,7 +310,10 @@ impl Subscriptions {
                     Err(format!("Subscription {name} belongs to the broker"))
                 }
                 Control::Pause(is_paused) => {
-                    dispatcher.set_paused(is_paused);
+                    if is_paused != dispatcher.is_paused() {
+                        dispatcher.set_paused(is_paused);
+                        subscription.cancel_expiry();
+                    }
                     Ok(())
                 }
                 Control::Skip(position, _)

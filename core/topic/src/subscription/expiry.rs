@@ -1,5 +1,6 @@
 //! Subscription expiry (`subscriptionExpirationTimeMinutes`): a durable subscription is deleted once
-//! it has had no consumer for that long. Replicated subscriptions are exempt, as in Pulsar.
+//! it has had no consumer for that long. Replicated subscriptions are exempt, as in Pulsar, and so are
+//! paused ones, whose backlog an operator has asked to keep.
 //!
 //! The time since when it has had none is stored in its cursor, so it outlives a restart. Consumers
 //! cannot connect while the broker is down, so each broker also waits for a grace period.
@@ -38,6 +39,7 @@ impl Subscription {
             && self.consumers().is_empty()
             && self.is_durable_user()
             && !is_replicated(self.cursor())
+            && !self.dispatcher.is_paused()
     }
 
     /// Starts the timer if the subscription may expire, and stops it otherwise.
@@ -65,7 +67,7 @@ impl Subscription {
         self.expiry.due = Some(expires.max(seen_since.after(grace_period(settings))));
     }
 
-    /// Call when a consumer connects, whatever the settings are.
+    /// Call when a consumer connects, or a pause begins or ends, whatever the settings are.
     pub(super) fn cancel_expiry(&mut self) {
         self.expiry = ExpiryTimer::default();
         self.dispatcher

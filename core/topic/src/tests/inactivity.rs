@@ -3,7 +3,7 @@
 
 use super::admin_ops::{assert_done, outcome, submit};
 use super::fixture::{Fixture, at};
-use super::subscription_control::{redrive, returned};
+use super::subscription_control::{op, redrive, returned};
 use crate::TopicSettings;
 use hulse_events::InactiveTopicMode::{NoSubscriptions, SubscriptionsCaughtUp};
 use hulse_events::SubscriptionType::Shared;
@@ -216,6 +216,26 @@ fn a_subscription_expires_only_without_consumers() {
     fixture.close_consumer(1, 1);
     fixture.publish_many(3);
     assert_expires_after(&mut fixture, 20 * MINUTE);
+}
+
+#[test]
+fn a_paused_subscription_does_not_expire_and_gets_the_full_time_when_resumed() {
+    for restarts in [false, true] {
+        let mut fixture = expiring_after_20_minutes();
+        fixture.close_consumer(1, 1);
+        fixture.advance(15 * MINUTE);
+        assert_done(&mut fixture, op(Control::Pause(true)));
+        if restarts {
+            restart_after(&mut fixture, MINUTE);
+        }
+        fixture.advance(60 * MINUTE);
+        assert_eq!(fixture.log.cursors.len(), 1, "expired during the pause");
+        assert_done(&mut fixture, op(Control::Pause(false)));
+        fixture.advance(5 * MINUTE);
+        // A repeated command changes nothing.
+        assert_done(&mut fixture, op(Control::Pause(false)));
+        assert_expires_after(&mut fixture, 15 * MINUTE);
+    }
 }
 
 #[test]
