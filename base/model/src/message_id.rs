@@ -41,6 +41,14 @@ impl MessageId {
         })
     }
 
+    /// Whether an id that [`Self::parse`] takes ends with its partition. Go prints this form also for a
+    /// message of a batch, so it does not show whether one message is meant or the whole entry.
+    #[must_use]
+    pub fn omits_index(text: &str) -> bool {
+        let last = text.rsplit(';').next().unwrap_or(text);
+        last.split([':', ',']).count() == 3
+    }
+
     /// Where the message is, in a topic of `count` partitions.
     pub fn partition_of(self, topic: &TopicName, count: u32) -> Result<TopicName, String> {
         let text = match self.partition {

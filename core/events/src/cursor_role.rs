@@ -119,11 +119,13 @@ impl CursorRole {
         }
     }
 
-    /// Whether clearing the backlog of a whole topic or namespace moves the cursor.
+    /// Whether clearing or expiring the backlog of a whole topic or namespace moves the cursor.
     #[must_use]
     pub fn is_cleared_with_topic(self) -> bool {
         match self {
-            User | Replicator | Redrive => true,
+            User | Replicator => true,
+            // The dead letters that it passes would count as returned.
+            Redrive => false,
             // Skipping its entries would lose updates and tombstones, but keep the older values.
             Compaction => false,
             Deduplication | Transactions | Chunks => false,

@@ -14,7 +14,7 @@ pub const DEAD_LETTER_SUBSCRIPTION: &str = "hulse.dead-letter.initial-subscripti
 /// It is outside `hulse.dead-letter.*`, where an unknown property makes the policy invalid.
 pub const DEAD_LETTER_ROLE: &str = "hulse.dead-letter-role";
 
-/// Marks a topic that the broker has sent dead letters to, whatever its name. The value is `true`,
+/// Marks a topic that has received dead letters, whatever its name. The value is `true`,
 /// or the position after which entries are retained (`7:3`) if a deleted subscription consumed the
 /// earlier ones.
 pub const DEAD_LETTERS_PROPERTY: &str = "hulse.dead-letters";
@@ -24,6 +24,11 @@ pub const COPY_UUID_PREFIX: &str = "hulse-copy-";
 
 /// Begins the name of a cursor that returns dead letters.
 pub const REDRIVE_PREFIX: &str = "hulse.redrive.";
+
+/// The property of such a cursor that names the topic which the dead letters return to.
+pub const REDRIVE_TOPIC: &str = "hulse.redrive.topic";
+/// The property of such a cursor that names the subscription which they return to.
+pub const REDRIVE_SUBSCRIPTION: &str = "hulse.redrive.subscription";
 
 /// The cursor on a dead-letter topic that returns its messages to this subscription.
 #[must_use]

@@ -2,6 +2,7 @@
 //! [`Dispatcher::take_range`] what an [`AckPlan`] says. Both take a chunked message whole or not at all.
 
 use super::ack_plan::{AckPlan, AckTarget, CutMessage, Obstacles, Part};
+use super::mode::Mode;
 use super::outstanding::Row;
 use super::resume_point::ResumePoint;
 use super::{Dispatcher, TopicView};
@@ -305,6 +306,14 @@ impl Dispatcher {
         cut: Cut,
         view: &TopicView<'_>,
     ) -> Result<(), AckError> {
+        let up_to = match &self.mode {
+            // Later dead letters are not in its backlog, and the next redrive must find them.
+            Mode::Redrive(redrive) if up_to > redrive.until => {
+                let last = view.entry_ranges.at_or_before(redrive.until);
+                last.unwrap_or(Position::EARLIEST)
+            }
+            _ => up_to,
+        };
         let after = self.cursor().mark_delete();
         if up_to <= after {
             return Ok(());

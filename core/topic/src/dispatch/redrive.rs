@@ -4,11 +4,11 @@
 //! returned. It is nobody's backlog, and keeps no entry from being deleted.
 
 use hulse_cursor::Cursor;
-use hulse_events::dead_letter::{DEAD_LETTER_ROLE, REDRIVE_PREFIX};
+use hulse_events::dead_letter::{
+    DEAD_LETTER_ROLE, REDRIVE_PREFIX, REDRIVE_SUBSCRIPTION, REDRIVE_TOPIC,
+};
 use hulse_model::{Position, TopicName};
 
-const TOPIC: &str = "hulse.redrive.topic";
-const SUBSCRIPTION: &str = "hulse.redrive.subscription";
 const LEDGER: &str = "hulse.redrive.ledger";
 const ENTRY: &str = "hulse.redrive.entry";
 
@@ -26,16 +26,16 @@ impl Redrive {
         let (texts, numbers) = (cursor.string_properties(), cursor.properties());
         name.strip_prefix(REDRIVE_PREFIX)?;
         Some(Redrive {
-            topic: TopicName::parse(texts.get(TOPIC)?).ok()?,
-            subscription: texts.get(SUBSCRIPTION)?.clone(),
+            topic: TopicName::parse(texts.get(REDRIVE_TOPIC)?).ok()?,
+            subscription: texts.get(REDRIVE_SUBSCRIPTION)?.clone(),
             until: Position::new(*numbers.get(LEDGER)?, *numbers.get(ENTRY)?),
         })
     }
 
     /// `role` is the one on whose behalf the messages are published.
     pub fn store(&self, role: Option<String>, cursor: &mut Cursor) {
-        cursor.set_string_property(TOPIC, Some(self.topic.to_string()));
-        cursor.set_string_property(SUBSCRIPTION, Some(self.subscription.clone()));
+        cursor.set_string_property(REDRIVE_TOPIC, Some(self.topic.to_string()));
+        cursor.set_string_property(REDRIVE_SUBSCRIPTION, Some(self.subscription.clone()));
         cursor.set_string_property(DEAD_LETTER_ROLE, role);
         cursor.set_property(LEDGER, Some(self.until.ledger));
         cursor.set_property(ENTRY, Some(self.until.entry));

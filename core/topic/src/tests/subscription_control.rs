@@ -4,7 +4,9 @@ use super::admin_ops::{assert_done, outcome, submit};
 use super::fixture::{Fixture, at, bits, chunk_entry, delayed_entry, entry, subscribe};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
 use hulse_events::dead_letter::RedriveRequest;
-use hulse_events::{AddConsumer, AdminOp, Control, ErrorCode, SeekTarget, SubscriptionType};
+use hulse_events::{
+    AddConsumer, AdminOp, Control, ErrorCode, Expiry, SeekTarget, SubscriptionType,
+};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
@@ -248,6 +250,36 @@ fn a_redrive_leaves_out_what_all_subscriptions_have_acknowledged() {
     fixture.ack(2, 1, &[at(0), at(2)]);
     assert_done(&mut fixture, redrive());
     assert_eq!(returned(&mut fixture), [0, 1, 3]);
+}
+
+#[test]
+fn discarding_the_backlog_of_a_redrive_leaves_later_dead_letters_for_the_next() {
+    let discards: [fn(String) -> AdminOp; 3] = [
+        |subscription| AdminOp::Skip {
+            subscription,
+            entries: None,
+        },
+        |subscription| AdminOp::Skip {
+            subscription,
+            entries: Some(100),
+        },
+        |subscription| AdminOp::Expire {
+            subscription,
+            until: Expiry::To(at(3)),
+        },
+    ];
+    for discard in discards {
+        let mut fixture = Fixture::new();
+        fixture.consumer(1, 1, Shared);
+        fixture.publish_many(2);
+        assert_done(&mut fixture, redrive());
+        (0..2).for_each(|_| drop(fixture.complete_dead_letter(Err("it is full"))));
+        (2..4).for_each(|id| fixture.publish(900, 1, id));
+        let cursor = fixture.topic.stats().subscriptions[0].name.clone();
+        assert_done(&mut fixture, discard(cursor));
+        assert_done(&mut fixture, redrive());
+        assert_eq!(returned(&mut fixture), [2, 3]);
+    }
 }
 
 #[test]

@@ -65,8 +65,8 @@ impl Caller {
         checked.map_err(|denial| to_error(denial, 401))
     }
 
-    /// Checks that the caller may consume from a dead-letter topic and produce to `topic`. Returns its
-    /// role, which is checked again for each message.
+    /// Checks that the caller may consume from a dead-letter topic and from the subscription of `topic`,
+    /// and produce to `topic`. Returns its role, which is checked again for each message.
     pub fn authorize_redrive(
         &self,
         from: &TopicName,
@@ -74,11 +74,13 @@ impl Caller {
         subscription: &str,
     ) -> ApiResult<Option<String>> {
         let provider = self.broker.authorization();
-        provider.authorize(
-            &self.principal,
-            Action::Subscribe,
-            Resource::Subscription(from, subscription),
-        )?;
+        for consumed in [from, topic] {
+            provider.authorize(
+                &self.principal,
+                Action::Subscribe,
+                Resource::Subscription(consumed, subscription),
+            )?;
+        }
         provider.authorize(
             &self.principal,
             Action::OpenProducer,

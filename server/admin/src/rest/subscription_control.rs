@@ -4,12 +4,12 @@
 use super::messages::batch_size;
 use super::prelude::*;
 use hulse_events::dead_letter::{
-    DEAD_LETTER_TOPIC, RedriveRequest, default_dead_letter_topic, redrive_cursor,
+    DEAD_LETTER_TOPIC, REDRIVE_SUBSCRIPTION, REDRIVE_TOPIC, RedriveRequest,
+    default_dead_letter_topic, redrive_cursor,
 };
-use hulse_events::{AdminOp, AdminResult, Control, EntrySelector};
-use hulse_model::MessageId;
-use hulse_model::{Domain, TopicName};
-use std::collections::BTreeSet;
+use hulse_events::{AdminOp, AdminResult, Control, CursorRole, EntrySelector};
+use hulse_model::{Domain, MessageId, Position, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -49,9 +49,13 @@ struct Redrive {
 
 async fn pause<const IS_PAUSED: bool>(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(subscription): Subscription,
 ) -> ApiResult<Empty> {
+    if !IS_PAUSED {
+        authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
+    }
     let control = Control::Pause(IS_PAUSED);
     broker
         .execute_on_partitions(
@@ -63,6 +67,36 @@ async fn pause<const IS_PAUSED: bool>(
         )
         .await?;
     Ok(Empty::NoContent)
+}
+
+/// Resetting or resuming the cursor of a redrive publishes dead letters, so it needs the same permissions
+/// as starting one.
+pub(super) async fn authorize_if_redrive(
+    broker: &BrokerFacade,
+    caller: &Caller,
+    topic: &TopicName,
+    subscription: &str,
+) -> ApiResult<()> {
+    if CursorRole::of(subscription) != CursorRole::Redrive {
+        return Ok(());
+    }
+    let op = AdminOp::Properties {
+        subscription: subscription.to_owned(),
+    };
+    for (partition, result) in broker.execute_on_partitions(topic, op).await? {
+        let AdminResult::Properties { properties, .. } = result else {
+            return Err(ApiError::new(404, "Subscription not found"));
+        };
+        let properties = BTreeMap::from_iter(properties);
+        // Without these, it is an application's subscription from before the name was reserved.
+        if let Some(target) = properties.get(REDRIVE_TOPIC)
+            && let Some(name) = properties.get(REDRIVE_SUBSCRIPTION)
+            && let Ok(target) = TopicName::parse(target)
+        {
+            caller.authorize_redrive(&partition, &target, name)?;
+        }
+    }
+    Ok(())
 }
 
 async fn find(
@@ -91,6 +125,9 @@ async fn skip(
             position, index, ..
         },
     ) = find(&broker, &topic, &id).await?;
+    if MessageId::omits_index(&id) {
+        require_single_message(&broker, &partition, position).await?;
+    }
     let mut in_batch = None;
     if let Some(index) = index {
         let entry = broker.read(&partition, EntrySelector::At(position)).await?;
@@ -117,6 +154,30 @@ async fn skip(
         )
         .await?;
     Ok(Empty::NoContent)
+}
+
+/// Refuses an id that may stand for any one message of a batch.
+async fn require_single_message(
+    broker: &BrokerFacade,
+    partition: &TopicName,
+    position: Position,
+) -> ApiResult<()> {
+    let id = format!("{position}:{}", partition.partition().map_or(-1, i64::from));
+    let entry = broker.read(partition, EntrySelector::At(position)).await;
+    let entry = entry.map_err(|error| {
+        let reason = error.reason();
+        let text = format!("{reason}; to skip the entry with all its messages, name {id}:-1");
+        ApiError::new(error.status(), text)
+    })?;
+    match entry.as_ref().and_then(batch_size) {
+        Some(size) if size > 1 => Err(ApiError::new(
+            400,
+            format!(
+                "Entry {position} is a batch of {size} messages, and the id has no batch index: name {id}:INDEX for one of them, or {id}:-1 for all"
+            ),
+        )),
+        _ => Ok(()),
+    }
 }
 
 async fn release(

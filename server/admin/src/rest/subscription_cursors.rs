@@ -2,9 +2,10 @@
 
 use super::messages::batch_size;
 use super::prelude::*;
+use super::subscription_control::authorize_if_redrive;
 use crate::http::json;
 use axum::extract::{FromRequest, Request};
-use hulse_events::{AdminOp, AdminResult, EntrySelector, Expiry, SeekTarget};
+use hulse_events::{AdminOp, AdminResult, CursorRole, EntrySelector, Expiry, SeekTarget};
 use hulse_model::{AckSet, Position, TopicName};
 use serde_json::Value;
 
@@ -145,7 +146,9 @@ async fn expire_all(
         .map_stats(&partitions, |found| found.stats.subscriptions)
         .await?
     {
-        let all = all.into_iter().filter(|found| found.is_durable);
+        let all = all.into_iter().filter(|found| {
+            found.is_durable && CursorRole::of(&found.name).is_cleared_with_topic()
+        });
         durable.extend(all.map(|found| (partition.clone(), found.name)));
     }
     let results = broker
@@ -214,11 +217,13 @@ async fn expire_to_position(
 
 async fn reset_to_time(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
     let time: i64 = target.number("timestamp")?;
+    authorize_if_redrive(&broker, &caller, &topic, &name).await?;
     let op = AdminOp::Seek {
         subscription: name,
         // Clamp negative timestamps to the epoch.
@@ -230,12 +235,14 @@ async fn reset_to_time(
 
 async fn reset_to_position(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(subscription): Subscription,
     body: ResetCursorData,
 ) -> ApiResult<Empty> {
     let reason = "Reset-cursor at position is not allowed for partitioned-topic";
     broker.require_non_partitioned(&topic, reason).await?;
+    authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
     let (position, is_excluded) = (body.position()?, body.is_excluded());
     let target = match body.batch_index() {
         Some(index) => batch_seek_target(&broker, &topic, position, index, is_excluded).await?,

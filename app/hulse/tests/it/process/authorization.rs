@@ -416,6 +416,25 @@ fn controlling_a_subscription_needs_its_permission_and_a_redrive_those_of_both_t
     broker.change("POST", "persistent/t/n/a/permissions/app", BOTH);
     assert!(is_allowed("app", redrive));
 
+    // These make the redrive publish again.
+    let path = format!("/hulse/control/persistent/t/n/a/subscription/s/{redrive}");
+    let (_, started) = broker.call("app", "POST", &path, "");
+    let cursor = started["subscription"].as_str().unwrap();
+    let cursor = format!("persistent/u/n/a/subscription/{cursor}");
+    for role in ["other", "producer", "auditor"] {
+        let path = format!("persistent/u/n/a/permissions/{role}");
+        broker.change("POST", &path, r#"["consume"]"#);
+    }
+    for (path, body) in [
+        (format!("{cursor}/resetcursor"), r#""earliest""#),
+        (format!("{cursor}/resetcursor/0"), ""),
+        (format!("/hulse/control/{cursor}/resume"), ""),
+    ] {
+        let roles = ["app", "other", "producer", "auditor", "u-admin"];
+        let statuses = roles.map(|role| broker.call(role, "POST", &path, body).0);
+        assert_eq!(statuses, [204, 403, 403, 403, 403], "{path}");
+    }
+
     // A client cannot hide a message from the other subscriptions.
     let mut app = broker.connect("app");
     app.expect(PRODUCER, "PRODUCER_SUCCESS");

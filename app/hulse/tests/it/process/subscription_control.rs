@@ -3,7 +3,12 @@
 use crate::peer::Peer;
 use crate::support::{Broker, failure, hulse, run, text};
 use hulse_admin_compare::http::call;
+use hulse_events::dead_letter::redrive_cursor;
+use hulse_model::TopicName;
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandSend, MessageMetadata, SingleMessageMetadata};
 use std::process::Output;
 use std::time::Duration;
 
@@ -119,6 +124,73 @@ fn delayed_messages_are_cancelled_and_released() {
     assert_eq!(consume(&broker, "other", 1), ["plain"]);
     let path = "/hulse/control/persistent/public/default/t/subscription/other/release?mesage=1:1";
     assert_eq!(call(&broker.web, "POST", path, "").unwrap().status, 400);
+}
+
+/// Go prints `LEDGER:ENTRY:PARTITION` for every message of a batch.
+#[test]
+fn an_id_without_its_batch_index_skips_no_batch() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(&folder);
+    let mut batch = BatchBuilder::new();
+    for payload in [b"a", b"b", b"c"] {
+        batch.push(SingleMessageMetadata::default(), payload);
+    }
+    let metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(1),
+        num_messages_in_batch: Some(3),
+        ..MessageMetadata::default()
+    };
+    let mut peer = Peer::connected(&broker);
+    let producer = r#"PRODUCER topic="t-partition-1" producer_id=1 request_id=1"#;
+    peer.expect(producer, "PRODUCER_SUCCESS");
+    let send = CommandSend {
+        producer_id: Some(1),
+        sequence_id: Some(0),
+        num_messages: Some(3),
+        ..CommandSend::default()
+    };
+    peer.publish(send, &encode_entry(&metadata, &batch.finish()));
+    let Some(Cmd::SendReceipt(receipt)) = peer.receive() else {
+        panic!("the batch has no receipt");
+    };
+    let id = receipt.message_id.unwrap();
+    let entry = format!("{}:{}", id.ledger_id(), id.entry_id());
+    let skip = |name, id: String| {
+        let line = format!("subscriptions skip t {name} --message-id {id} --yes");
+        command(&broker, &line)
+    };
+    let (_, error) = failure(skip("s", format!("{entry}:1")));
+    assert!(error.contains(&format!("{entry}:1:INDEX")), "{error}");
+    text(skip("s", format!("{entry}:1:1")));
+    assert_eq!(consume(&broker, "s", 2), ["a", "c"]);
+    text(skip("other", format!("{entry}:1:-1")));
+    assert!(output(&broker, "lag t other").contains("everything is acknowledged"));
+}
+
+#[test]
+fn clearing_other_backlogs_leaves_dead_letters_for_the_next_redrive() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(&folder);
+    output(&broker, "topics create t-s-DLQ");
+    output(&broker, "subscriptions redrive t s --yes");
+    let cursor = redrive_cursor(&TopicName::parse("t").unwrap(), "s");
+    // The pause keeps the second redrive's dead letter in its backlog.
+    output(&broker, &format!("subscriptions pause t-s-DLQ {cursor}"));
+    let origin = "-p REAL_TOPIC=t-partition-0 -p REAL_SUBSCRIPTION=s";
+    let post = |path: &str| call(&broker.web, "POST", path, "").unwrap().status;
+    output(&broker, &format!("produce t-s-DLQ {origin} -m running"));
+    let redrive = "/hulse/control/persistent/public/default/t/subscription/s/redrive";
+    assert_eq!(post(redrive), 200);
+    output(&broker, &format!("produce t-s-DLQ {origin} -m waiting"));
+    assert_eq!(
+        post("/admin/v2/namespaces/public/default/clearBacklog"),
+        204
+    );
+    output(&broker, &format!("subscriptions resume t-s-DLQ {cursor}"));
+    output(&broker, "subscriptions redrive t s --yes");
+    assert_eq!(consume(&broker, "s", 2), ["running", "waiting"]);
 }
 
 #[test]
