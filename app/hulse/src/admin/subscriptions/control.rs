@@ -119,7 +119,7 @@ impl<'a> Control<'a> {
                     let text = if count > 0 {
                         text
                     } else {
-                        text + ": none that is new names this subscription"
+                        text + ": none that is new names this subscription, or all subscriptions of their topic have acknowledged them"
                     };
                     return Ok(
                         Report::new(json!({"from": from.name, "returned": count})).text(&text)
