@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use hulse_events::CursorProperty;
 use hulse_model::{AckSet, Position};
 
 use crate::ack::AckError;
@@ -82,10 +83,12 @@ impl Cursor {
         cursor
     }
 
-    /// The mark-delete position and the properties, without the acks after it.
+    /// The mark-delete position and the properties, without what they say about the entries after it.
     #[must_use]
     pub fn outline(mut self) -> Cursor {
         self.forget_trimmed(Position::EARLIEST, Position::LATEST);
+        self.properties
+            .retain(|key, _| !CursorProperty::Failed.matches(key));
         Cursor {
             properties: self.properties,
             string_properties: self.string_properties,

@@ -1,19 +1,10 @@
 //! The dead-letter producer of a shard. Topics see it as one session.
 
-use crate::entry::{is_wanted, memory_estimate};
-use crate::target::{Output, Target, Transfer, target_of};
-use bytes::Bytes;
-use hulse_events::{
-    DeadLetterError, DeadLetterRequest, DeadLetterResponse, SessionEvent, ToTopic, TopicCommand,
-};
+use crate::budget::Budget;
+use crate::lane::{Lane, LaneKey, Output, Transfer, lane_of};
+use hulse_events::{DeadLetterRequest, DeadLetterResponse, SessionEvent, ToTopic, TopicCommand};
 use hulse_model::{Now, ShardId, TopicName};
 use std::collections::BTreeMap;
-
-/// Maximum concurrent transfers. Further requests get `Busy`.
-const TRANSFERS_MAX: usize = 1000;
-
-/// Memory limit for all transfers of a shard, in bytes.
-pub const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// An input to the dead-letter producer.
 #[derive(Debug)]
@@ -39,11 +30,11 @@ pub enum DeadLetterEffect {
 #[derive(Debug)]
 pub struct DeadLetterProducer {
     shard: ShardId,
-    /// The targets that have work, by number.
-    targets: BTreeMap<u64, Target>,
-    last_target: u64,
-    /// The number of transfers, and their bytes.
-    load: (usize, usize),
+    /// The lanes that have work, by number.
+    lanes: BTreeMap<u64, Lane>,
+    numbers: BTreeMap<LaneKey, u64>,
+    last_number: u64,
+    budget: Budget,
 }
 
 impl DeadLetterProducer {
@@ -52,16 +43,17 @@ impl DeadLetterProducer {
     pub fn new(shard: ShardId) -> DeadLetterProducer {
         DeadLetterProducer {
             shard,
-            targets: BTreeMap::new(),
-            last_target: 0,
-            load: (0, 0),
+            lanes: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            last_number: 0,
+            budget: Budget::default(),
         }
     }
 
-    /// Targets, transfers and their bytes. For leak checks: must be 0 when idle.
+    /// Lanes, transfers and their bytes. For leak checks: must be 0 when idle.
     #[must_use]
     pub fn leftover_state(&self) -> usize {
-        self.targets.len() + self.load.0 + self.load.1
+        self.lanes.len() + self.numbers.len() + self.budget.leftover_state()
     }
 
     /// Handles one input and appends the resulting effects in order.
@@ -74,62 +66,48 @@ impl DeadLetterProducer {
         let mut out = Output {
             now: now.wall,
             shard: self.shard,
-            load: &mut self.load,
+            budget: &mut self.budget,
             effects,
         };
         let affected = match input {
-            DeadLetterInput::Request(source, mut request) => {
-                let bytes = memory_estimate(&request, &source);
-                let is_full =
-                    out.load.0 >= TRANSFERS_MAX || out.load.0 > 0 && out.load.1 + bytes > BYTES_MAX;
-                // Copy the entry so that it does not keep its whole read buffer alive.
-                request.entry.body = Bytes::copy_from_slice(&request.entry.body);
-                *out.load = (out.load.0 + 1, out.load.1 + bytes);
-                let transfer = Transfer {
-                    source,
-                    request,
-                    bytes,
-                };
-                if !is_wanted(&transfer.request, &transfer.source) {
-                    return out.respond(transfer, Ok(0));
-                }
-                let known = self
-                    .targets
-                    .iter()
-                    .find(|(_, target)| target.serves(&transfer.request));
-                let number = known.map_or(self.last_target + 1, |it| *it.0);
-                self.last_target = self.last_target.max(number);
-                let target = self
-                    .targets
-                    .entry(number)
-                    .or_insert_with(|| Target::new(number, &transfer.request));
-                if let Err(transfer) = target.add(transfer, is_full, &mut out) {
-                    out.respond(*transfer, Err(DeadLetterError::Busy));
-                }
+            DeadLetterInput::Request(source, request) => {
+                let key = LaneKey::of(&source, &request);
+                let number = *self.numbers.entry(key.clone()).or_insert_with(|| {
+                    self.last_number += 1;
+                    self.last_number
+                });
+                let lane = self.lanes.entry(number);
+                let lane = lane.or_insert_with(|| Lane::new(number, key));
+                lane.add(Transfer::new(source, request), &mut out);
                 number..=number
             }
             DeadLetterInput::Cancel(source) => {
-                self.targets
-                    .values_mut()
-                    .for_each(|target| target.cancel(&source, &mut out));
+                for lane in self.lanes.values_mut() {
+                    if *lane.key().source() == source {
+                        lane.cancel(&mut out);
+                    }
+                }
                 0..=u64::MAX
             }
             DeadLetterInput::Event(SessionEvent::CheckLiveness { topic, token }) => {
                 return out.command(&topic, TopicCommand::ConnectionAlive { token });
             }
             DeadLetterInput::Event(event) => {
-                let Some((number, target)) =
-                    target_of(&event).and_then(|it| Some((it, self.targets.get_mut(&it)?)))
-                else {
+                let Some(number) = lane_of(&event) else {
                     return;
                 };
-                target.handle_event(event, &mut out);
+                if let Some(lane) = self.lanes.get_mut(&number) {
+                    lane.handle_event(event, &mut out);
+                }
                 number..=number
             }
         };
-        self.targets
-            .extract_if(affected, |_, target| !target.drive(&mut out))
-            .for_each(drop);
+        let finished = self
+            .lanes
+            .extract_if(affected, |_, lane| !lane.drive(&mut out));
+        for (_, lane) in finished {
+            self.numbers.remove(lane.key());
+        }
     }
 }
 

@@ -39,6 +39,12 @@ pub enum AdminOp {
     },
     /// Starts to return this topic's dead letters. Result: `Done` once that is durable.
     Redrive(Box<crate::dead_letter::RedriveRequest>),
+    /// Lists, returns or discards one subscription's dead letters in this topic. Result: `DeadLetters`,
+    /// once any change is durable.
+    DeadLetters(
+        Box<crate::dead_letter::RedriveRequest>,
+        crate::dead_letter::DeadLetterAction,
+    ),
     /// Acknowledges all entries up to `until`. Result: `Done` once durable, or `NotDone` if there
     /// is nothing to expire.
     Expire { subscription: String, until: Expiry },
@@ -148,6 +154,8 @@ pub enum AdminResult {
     Transaction(crate::transactions::TxnReply),
     /// The state of transactions.
     TxnReport(crate::transaction_reports::TxnReport),
+    /// The dead letters that an action has selected.
+    DeadLetters(Box<crate::dead_letter::DeadLetterReport>),
     /// The contents of a backlog.
     BacklogAnalysis(Box<BacklogAnalysis>),
     /// The reasons for stalled delivery or publishing.

@@ -39,6 +39,8 @@ cursor_properties! {
     DeadLetterRole = DEAD_LETTER_ROLE,
     /// The backoff before redeliveries.
     Backoff = "hulse.redelivery.",
+    /// How often and when the deliveries of a message have failed, under such a policy.
+    Failed = "hulse.failed.",
     /// Where a redrive sends dead letters, and where it ends.
     Redrive = "hulse.redrive.",
     /// What has been read of the compacted view, where the topic's own entries are trimmed.
@@ -89,7 +91,7 @@ impl CursorProperty {
                  let a broker run until they are acknowledged, or skip them",
             ),
             // The policy or the cursor that these belong to is reported.
-            Self::DeadLetterRole | Self::Redrive | Self::EdgeCursorId => Ignore,
+            Self::DeadLetterRole | Self::Failed | Self::Redrive | Self::EdgeCursorId => Ignore,
             // Pulsar has equivalents of these.
             Self::CompactedProgress | Self::CompactedLedger | Self::Replicated => Ignore,
             // A hand-back needs transactional applications to have stopped.

@@ -39,6 +39,8 @@ pub(crate) enum AdmissionRequest {
 pub(crate) enum WaitsFor {
     /// The age of the oldest unacknowledged message.
     BacklogAge,
+    /// The index of the topic's dead letters.
+    DeadLetterIndex,
     /// The log to be open.
     Log,
     /// Completion of the appends that were in flight when one failed.

@@ -3,18 +3,21 @@
 
 pub(crate) mod age_search;
 pub(crate) mod dead_letter_retention;
+pub(crate) mod dead_letter_scan;
 mod disk_space;
 pub(crate) mod quota;
 mod transactions;
 pub(crate) mod trimming;
 mod ttl;
 mod unloaded;
+pub(crate) mod waiting_dead_letters;
 
 use crate::config::TopicConfig;
 use crate::ledgers::Ledgers;
 use crate::publish::Publisher;
 use crate::subscription::Subscriptions;
 use crate::subscription::state::Subscription;
+use dead_letter_scan::DeadLetterScan;
 use hulse_cursor::Cursor;
 use hulse_events::dead_letter::is_dead_letter_or_retry_topic;
 use hulse_model::{Instant, Position, TopicName};
@@ -31,6 +34,8 @@ pub(crate) struct Backlog {
     is_dead_letter_topic: bool,
     /// On a dead-letter topic without subscriptions, entries up to here are no longer retained.
     dead_letters_released_to: Position,
+    /// Allocated on a dead-letter topic.
+    dead_letter_scan: Option<Box<DeadLetterScan>>,
     /// The last trim request sent to the log: the position, and whether there was no subscription.
     trimmed_to: (Position, bool),
 }
@@ -59,6 +64,7 @@ impl Backlog {
             expiry_due: None,
             is_dead_letter_topic: is_dead_letter_or_retry_topic(topic),
             dead_letters_released_to: Position::EARLIEST,
+            dead_letter_scan: None,
             trimmed_to: (Position::EARLIEST, false),
         }
     }
@@ -76,6 +82,25 @@ impl Backlog {
     /// When the next TTL check is due.
     pub fn expiry_deadline(&self) -> Option<Instant> {
         self.expiry_due
+    }
+
+    /// Whether the topic keeps an index of its dead letters. The messages of a retry topic look the same.
+    pub fn indexes_dead_letters(&self, config: &TopicConfig) -> bool {
+        self.dead_letter_scan.is_some()
+            || self.is_dead_letter_topic
+                && !config.is_non_persistent()
+                && !config.name.base().ends_with("-RETRY")
+    }
+
+    /// When new entries are read into that index.
+    pub fn dead_letter_scan_deadline(&self) -> Option<Instant> {
+        self.dead_letter_scan.as_ref()?.due()
+    }
+
+    /// The last entry that has been read into it.
+    pub fn dead_letters_indexed_to(&self) -> Position {
+        let scan = self.dead_letter_scan.as_ref();
+        scan.map_or(Position::EARLIEST, |scan| scan.indexed_to())
     }
 
     pub fn view<'a>(
@@ -170,9 +195,11 @@ impl BacklogView<'_> {
             .iter()
             .filter(move |it| it.has_durable_backlog() && it.is_ready() && counts(it));
         let dead_letters = self.dead_letters_retained_after();
+        let settled_to = self.settled_dead_letters_end();
         durable
             .map(move |it| (Some(&**it.name()), start(it.cursor())))
             .chain(dead_letters.map(|after| (None, start(&Cursor::at(after)))))
+            .map(move |(name, start)| (name, start.max(settled_to)))
     }
 
     fn bytes_after(&self, start: Position) -> u64 {

@@ -6,9 +6,13 @@ use crate::{ProducerNameGenerator, TopicSettings};
 use hulse_events::{AddProducer, BrokerError, DelayedDelivery, ErrorCode};
 use hulse_model::{Domain, TopicName};
 use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::frame::max_entry_size;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// What a broker may add to an entry that a connection has accepted: a checksum, a transaction id, a source.
+const ADDED_BYTES_MAX: usize = 512;
 
 /// The name and settings of a topic, and the broker-wide conditions that affect it.
 #[derive(Debug)]
@@ -76,7 +80,7 @@ impl TopicConfig {
     }
 
     /// The error for an entry that is unencrypted or too large for this topic. Chunks are exempt
-    /// from the size limit, as in Pulsar.
+    /// from the topic's own size limit, as in Pulsar.
     pub(crate) fn entry_error(&self, entry: &[u8]) -> Option<BrokerError> {
         if self.settings.encryption_required
             && !metadata_of(entry).is_some_and(|metadata| metadata.encrypted)
@@ -85,6 +89,14 @@ impl TopicConfig {
                 ErrorCode::MetadataError,
                 "Messages must be encrypted",
             ));
+        }
+        let limit = max_entry_size(self.settings.broker_message_size_max, 1) + ADDED_BYTES_MAX;
+        if entry.len() > limit {
+            let text = format!(
+                "Message of {} bytes, headers included, exceeds the limit of {limit} bytes",
+                entry.len()
+            );
+            return Some(broker_error(ErrorCode::NotAllowedError, text));
         }
         let max = self.settings.message_size_max;
         let is_chunk =

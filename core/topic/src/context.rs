@@ -16,6 +16,7 @@ use crate::{TopicEffect, TopicSettings};
 use hulse_chunks::ChunkIndex;
 use hulse_collections::SmallMap;
 use hulse_cursor::EntryRanges;
+use hulse_events::dead_letter::DeadLetterReport;
 use hulse_events::{
     AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry, ToSession,
 };
@@ -36,6 +37,8 @@ pub(crate) struct InFlight {
     pub dead_letters: BTreeMap<u64, Arc<str>>,
     /// How long closing the log waits for dead-letter responses.
     pub dead_letters_until: Option<Instant>,
+    /// The responses to admin requests that wait for a cursor write, unless they are `Done`.
+    pub reports: BTreeMap<(SessionId, RequestId), Box<DeadLetterReport>>,
     /// Other log operations.
     pub pending_ops: BTreeMap<u64, PendingOp>,
 }
@@ -56,6 +59,7 @@ impl InFlight {
                 | PendingOp::LastMessageId
                 | PendingOp::Markers(..)
                 | PendingOp::BacklogAge(_)
+                | PendingOp::DeadLetterScan(_)
                 | PendingOp::AgeSearch(..) => continue,
             };
             for caller in callers {
@@ -113,6 +117,8 @@ pub(crate) enum PendingOp {
     Analysis(Box<Analysis>),
     /// Reads the age of the oldest unacknowledged entry.
     BacklogAge(Position),
+    /// Reads the entries from here on into the index of dead letters.
+    DeadLetterScan(Position),
     /// A search for entries past the TTL or the age quota.
     AgeSearch(Box<AgeSearch>),
     Recount(Box<Recount>),

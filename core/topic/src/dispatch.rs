@@ -21,8 +21,10 @@ mod delivery;
 mod index_acks;
 mod links;
 mod membership;
+mod policy_changes;
 mod reading;
 mod redelivery;
+mod redriving;
 pub(crate) mod stats;
 mod transactions;
 mod transfers;
@@ -37,6 +39,7 @@ mod cursor;
 mod damaged;
 pub(crate) mod dead_letters;
 mod delayed;
+mod failures;
 pub(crate) mod filtering;
 mod index_cursor;
 pub(crate) mod key_shared;
@@ -56,6 +59,7 @@ mod shared;
 mod single_active;
 
 pub(crate) use acks::Cut;
+pub(crate) use policy_changes::PolicyWarning;
 
 use crate::TopicSettings;
 use crate::context::Context;
@@ -75,7 +79,7 @@ use hulse_model::{Instant, Position, TopicName};
 use hulse_replicated_subscriptions::SnapshotCache;
 use key_shared::KeyShared;
 use mode::Mode;
-use outstanding::{Outstanding, Row, State, Wait};
+use outstanding::{Outstanding, Row, State};
 use reader::Reader;
 use stats::SubscriptionTotals;
 use std::sync::Arc;
@@ -190,6 +194,12 @@ impl Dispatcher {
         let old = self.outstanding.set(position, row);
         self.consumers
             .on_change(old.as_ref(), row.as_ref(), settings);
+        if let Some(dead_letters) = &mut self.dead_letters
+            && row.is_none()
+        {
+            let failures = dead_letters.failures_mut();
+            failures.remove(position, self.cursor.get_mut());
+        }
         let Mode::ByKey(keys) = &mut self.mode else {
             return;
         };
@@ -248,10 +258,7 @@ impl Dispatcher {
         // Their messages come again, and may then be acknowledged in a transaction.
         self.ignored_index_acks = Default::default();
         let has_policy = !self.mode.is_single_active();
-        self.reread(
-            |state| has_policy && matches!(state, State::Waiting(Wait::DeadLetter | Wait::Copy)),
-            settings,
-        );
+        self.reread(|state| has_policy && state.is_leaving(), settings);
         self.outstanding.end_deliveries();
     }
 
@@ -275,6 +282,9 @@ impl Dispatcher {
     pub fn restart_after_seek(&mut self, settings: &TopicSettings) {
         for position in self.outstanding.positions(|_| true) {
             self.set_row(position, None, settings);
+        }
+        if let Some(dead_letters) = &mut self.dead_letters {
+            dead_letters.failures_mut().clear(self.cursor.get_mut());
         }
         self.delayed.forget_releases(self.cursor.get_mut());
         self.rollbacks.clear(self.cursor.get_mut());
@@ -410,8 +420,10 @@ impl Dispatcher {
         if let Some(chunks) = &mut self.chunks {
             chunks.handle_timeout(now);
         }
-        if let Some(dead_letters) = &mut self.dead_letters {
-            dead_letters.handle_timeout(now);
+        if let Some(dead_letters) = &mut self.dead_letters
+            && dead_letters.handle_timeout(now)
+        {
+            self.queue_unfit_again(&ctx.config.settings);
         }
         self.end_backoffs(now, &ctx.config.settings);
     }
@@ -434,7 +446,7 @@ impl Dispatcher {
             self.outstanding.first_backoff().map(|(until, _)| until),
             self.filters.resumes_at(),
             self.chunks.as_ref().and_then(|chunks| chunks.deadline()),
-            self.dead_letters.as_deref().and_then(DeadLetters::retry_at),
+            self.dead_letters.as_deref().and_then(DeadLetters::deadline),
         ])
     }
 

@@ -11,6 +11,7 @@ mod checkpoints;
 mod chunks;
 mod compaction;
 mod consumers;
+mod dead_letters;
 mod producers;
 mod replicated_subscriptions;
 mod replicators;
@@ -202,6 +203,7 @@ impl LoadedTopic {
             }
         }
         self.write_subscription_updates(ctx);
+        self.index_dead_letters(ctx);
         self.redirect_caught_up_consumers(ctx);
     }
 
@@ -211,6 +213,7 @@ impl LoadedTopic {
         Instant::earliest(&[
             self.subscriptions.first_deadline(),
             self.backlog.quota_deadline(),
+            (self.backlog.dead_letter_scan_deadline()).filter(|_| self.is_ready()),
             self.open_log_deadline(),
             self.publisher.publish_throttle_deadline(ctx.shared, now),
             ctx.in_flight.dead_letter_deadline(now),

@@ -100,6 +100,8 @@ pub struct TopicSettings {
     /// The largest entry that is not a chunk; 0: only the broker's limit applies. Set only by
     /// policies.
     pub message_size_max: usize,
+    /// The broker's `maxMessageSize`. Connections check it, and the topic does for writers inside the broker.
+    pub broker_message_size_max: u32,
     /// `encryptionRequireOnProducer`: producers must declare that they encrypt.
     pub producer_encryption_required: bool,
     /// Producers must declare that they encrypt, and every message must be encrypted. Set only by
@@ -308,6 +310,7 @@ impl Default for TopicSettings {
             subscription_expiry: Duration::ZERO,
             subscription_expiry_grace: Duration::from_secs(300),
             message_size_max: 0,
+            broker_message_size_max: hulse_pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE,
             producer_encryption_required: false,
             encryption_required: false,
             schema_validation_enforced: false,

@@ -17,7 +17,7 @@ mod markers;
 mod non_durable;
 mod peek;
 pub(crate) mod recount;
-mod redrive;
+pub(crate) mod redrive;
 pub(crate) mod replicators;
 mod seek;
 pub(crate) mod state;

@@ -60,6 +60,7 @@ pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
             true => settings.auto_partitions,
             false => 0,
         },
+        broker_message_size_max: settings.message_size_max,
         backlog_bytes: quota.size_quota(),
         backlog_age: quota.age_quota(),
         backlog_check_interval: match quota.check_enabled {

@@ -29,6 +29,7 @@ impl Shard {
             let response = DeadLetterResponse {
                 op_id: request.op_id,
                 result: Err(DeadLetterError::Rejected(reason)),
+                stored: Vec::new(),
             };
             effects.push(DeadLetterEffect::Response(topic.clone(), response));
         } else {

@@ -212,7 +212,7 @@ pub fn set_metadata_fields(entry: &[u8], fields: &MessageMetadata) -> Result<Byt
     })
 }
 
-fn assemble(metadata: &[u8], payload: &[u8]) -> Bytes {
+pub(crate) fn assemble(metadata: &[u8], payload: &[u8]) -> Bytes {
     let length = (metadata.len() as u32).to_be_bytes();
     let mut out = BytesMut::with_capacity(
         CHECKSUM_SECTION_SIZE + length.len() + metadata.len() + payload.len(),

@@ -26,6 +26,31 @@ pub fn max_frame_size(max_message_size: u32) -> u32 {
     max_message_size.saturating_add(FRAME_PADDING)
 }
 
+/// Space reserved for the MESSAGE command, excluding the ack set. The frame limit is the same in
+/// both directions and MESSAGE is longer than SEND, so without this some entries could be published
+/// but never delivered.
+///
+/// `Expectation:` entries are checked against the frame limit, not `max_message_size`. Chunks from
+/// the C++ client (and so Python and Node) exceed the latter by the checksum and metadata length,
+/// and Java applies it only to the payload. Pulsar also checks only the frame limit, unless the
+/// topic has a smaller one.
+const MESSAGE_HEADER_BYTES_MAX: u32 = 1024;
+
+/// Maximum encoded size of one ack set word (64 messages) in MESSAGE.
+const ACK_WORD_BYTES_MAX: usize = 11;
+
+/// The size of the largest entry with this many messages that can be delivered.
+#[must_use]
+pub fn max_entry_size(max_message_size: u32, messages: u32) -> usize {
+    let limit = max_frame_size(max_message_size).saturating_sub(MESSAGE_HEADER_BYTES_MAX) as usize;
+    let words = if messages > 1 {
+        messages.div_ceil(64) as usize
+    } else {
+        0
+    };
+    limit.saturating_sub(words * ACK_WORD_BYTES_MAX)
+}
+
 /// One frame, validated: the command's body matches its type and lacks no required field.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {

@@ -113,6 +113,7 @@ pub fn assert_same(peeked: &peek::MetadataPeek<'_>, decoded: &MessageMetadata) {
         num_chunks_from_msg: decoded.num_chunks_from_msg,
         chunk_id: decoded.chunk_id,
         only_for: peeked.only_for,
+        has_origin: peeked.has_origin,
         total_chunk_msg_size: decoded.total_chunk_msg_size,
     };
     assert_eq!(*peeked, expected);

@@ -19,6 +19,7 @@ mod redacted;
 pub mod validate;
 
 pub mod attributes;
+pub mod dead_letter;
 pub mod entry;
 pub mod lenient;
 pub mod peek;

@@ -7,6 +7,7 @@
 
 use thiserror::Error;
 
+use crate::dead_letter::ORIGIN_FIELD;
 use crate::proto::CompressionType;
 use crate::scan::{Fields, Malformed};
 use crate::validate::MissingField;
@@ -61,6 +62,8 @@ pub struct MetadataPeek<'a> {
     pub total_chunk_msg_size: Option<i32>,
     /// The only subscription that gets the message: see [`ONLY_FOR_PREFIX`].
     pub only_for: Option<&'a [u8]>,
+    /// Whether it has the field for a dead letter's [`Origin`](crate::dead_letter::Origin).
+    pub has_origin: bool,
 }
 
 /// The reason a MessageMetadata is invalid.
@@ -143,6 +146,7 @@ pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
             29 => peek.chunk_id = Some(field.int32()?),
             30 | 33 | 34 => drop(field.varint()?),
             31 => field.check_repeated_varint()?,
+            ORIGIN_FIELD => peek.has_origin = true,
             _ => {}
         }
     }

@@ -1,9 +1,13 @@
-use crate::entry::{DeadLetterEntry, ProducerInfo, build_entries, metadata_of};
+use super::{ProducerFields, copies_of};
+use crate::contents::metadata_of;
 use bytes::Bytes;
 use hulse_events::{DeadLetterRequest, StoredEntry};
 use hulse_model::{AckSet, Position, TopicName, WallTime};
 use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::compression::{compress, decompress};
+use hulse_pulsar_wire::dead_letter::{self, Origin, Property, UserFields};
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::frame::{DEFAULT_MAX_MESSAGE_SIZE, max_entry_size};
 use hulse_pulsar_wire::proto::{
     CompressionType, EncryptionKeys, KeyValue, MessageMetadata, SingleMessageMetadata,
 };
@@ -25,9 +29,16 @@ fn metadata() -> MessageMetadata {
     }
 }
 
-fn entries_for(entry: Bytes, remaining: Option<AckSet>) -> Vec<DeadLetterEntry> {
-    let from = TopicName::parse("t-partition-2").unwrap();
-    let request = DeadLetterRequest {
+struct DeadLetterEntry {
+    index: Option<u32>,
+    messages: u32,
+    /// Among 8.
+    partition: Option<u32>,
+    entry: Bytes,
+}
+
+fn request(entry: Bytes) -> DeadLetterRequest {
+    DeadLetterRequest {
         op_id: 1,
         target: TopicName::parse("graves").unwrap(),
         subscription: "sub".to_owned(),
@@ -38,17 +49,61 @@ fn entries_for(entry: Bytes, remaining: Option<AckSet>) -> Vec<DeadLetterEntry> 
             position: Position::new(12, 3),
             body: entry,
         },
-        remaining,
+        remaining: None,
         chunk: None,
+        follows: false,
+        attempts: 3,
+        last_consumer: Some("worker".to_owned()),
+        message_size_max: DEFAULT_MAX_MESSAGE_SIZE,
+    }
+}
+
+fn build(source: &str, request: &DeadLetterRequest) -> Result<Vec<DeadLetterEntry>, String> {
+    let mut entries = Vec::new();
+    for copy in copies_of(request, &TopicName::parse(source).unwrap())? {
+        let producer = ProducerFields {
+            name: "carrier",
+            sequence_id: 0,
+            schema_version: Some(Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 4])),
+            now: WallTime(1000),
+        };
+        entries.push(DeadLetterEntry {
+            index: copy.message().index,
+            messages: copy.message().count(),
+            partition: copy.partition(&request.target, 8).partition(),
+            entry: copy.encode(producer, request.message_size_max)?,
+        });
+    }
+    Ok(entries)
+}
+
+fn entries_for(entry: Bytes, remaining: Option<AckSet>) -> Vec<DeadLetterEntry> {
+    let request = DeadLetterRequest {
+        remaining,
+        ..request(entry)
     };
-    let producer = ProducerInfo {
-        source: &from,
-        name: "carrier",
-        first_sequence_id: 0,
-        schema_version: Some(Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 4])),
-        now: WallTime(1000),
+    build("t-partition-2", &request).unwrap()
+}
+
+fn returned(dead_letter: Bytes) -> Vec<DeadLetterEntry> {
+    let request = DeadLetterRequest {
+        is_redrive: true,
+        target: TopicName::parse("t").unwrap(),
+        ..request(dead_letter)
     };
-    build_entries(&request, &producer)
+    build("graves", &request).unwrap()
+}
+
+fn origin_of(copy: &DeadLetterEntry) -> Option<Origin> {
+    Origin::of(EntryHeaders::parse(&copy.entry).unwrap().metadata)
+}
+
+fn with_properties(properties: &[(&str, &str)]) -> Bytes {
+    let metadata = MessageMetadata {
+        properties: Vec::from_iter(properties.iter().map(|(key, value)| pair(key, value))),
+        ..metadata()
+    };
+    encode_entry(&metadata, b"x")
 }
 
 /// Verifies the checksum and returns metadata and payload.
@@ -89,8 +144,8 @@ fn message_is_preserved_and_gets_origin_properties() {
     assert_eq!(property(&after, "color"), Some("red"));
     assert_eq!(
         property(&after, "REAL_TOPIC"),
-        Some("the first one"),
-        "kept"
+        Some("persistent://public/default/t-partition-2"),
+        "a copied property is not the origin"
     );
     assert_eq!(property(&after, "REAL_SUBSCRIPTION"), Some("sub"));
     assert_eq!(property(&after, "ORIGIN_MESSAGE_ID"), Some("12:3:2"));
@@ -147,8 +202,8 @@ fn unacked_batch_messages_become_separate_entries() {
         let mut left = AckSet::full(3);
         left.clear(1);
         let copies = entries_for(batch(codec), Some(left));
-        let ids: Vec<u64> = copies.iter().map(|copy| copy.sequence_id).collect();
-        assert_eq!(ids, [0, 2]);
+        let indexes = Vec::from_iter(copies.iter().map(|copy| copy.index));
+        assert_eq!(indexes, [Some(0), Some(2)]);
         let (after, payload) = read(&copies[1]);
         assert_eq!(payload, b"message 2".as_ref());
         assert_eq!(after.num_messages_in_batch, None);
@@ -208,9 +263,10 @@ fn batch_over_message_limit_is_not_split() {
 }
 
 #[test]
-fn unparsable_entry_is_unchanged() {
+fn an_unreadable_entry_is_refused() {
     let junk = Bytes::from_static(&[0, 0, 0, 9, 1]);
-    assert_eq!(entries_for(junk.clone(), None)[0].entry, junk);
+    let error = build("t", &request(junk)).err();
+    assert_eq!(error.as_deref(), Some("its metadata cannot be read"));
 }
 
 /// Otherwise a client could exhaust memory with large metadata on a large batch.
@@ -249,4 +305,120 @@ fn batch_metadata_is_not_repeated_per_message() {
         ..metadata()
     });
     assert_eq!(copies.len(), 1);
+}
+
+#[test]
+fn a_returned_message_has_the_properties_that_it_had_at_first() {
+    let own = [("color", "red"), ("REAL_TOPIC", "x"), ("DELAY_TIME", "5")];
+    let dead_letter = entries_for(with_properties(&own), None).remove(0);
+    let origin = origin_of(&dead_letter).unwrap();
+    assert_eq!(origin.topic, "persistent://public/default/t-partition-2");
+    assert_eq!(origin.attempts, 3);
+    assert_eq!(origin.last_consumer(), "worker");
+
+    let back = returned(dead_letter.entry).remove(0);
+    let (metadata, _) = read(&back);
+    assert_eq!(
+        metadata.properties,
+        own.map(|(key, value)| pair(key, value))
+    );
+    assert_eq!(
+        metadata.replicate_to,
+        ["__local__", "hulse.subscription:sub"]
+    );
+    assert_eq!((back.partition, origin_of(&back)), (Some(2), None));
+}
+
+/// Go and C++ send such keys and properties.
+#[test]
+fn bytes_that_are_not_text_survive() {
+    let fields = UserFields {
+        properties: vec![Property {
+            key: Bytes::from_static(b"trace"),
+            value: Bytes::from_static(b"\xff\xfe"),
+        }],
+        key: Some(Bytes::from_static(b"\x80key")),
+    };
+    let entry = dead_letter::encode_entry(&metadata(), fields.clone(), None, b"x");
+    let back = returned(entries_for(entry, None).remove(0).entry).remove(0);
+    let headers = EntryHeaders::parse(&back.entry).unwrap();
+    assert_eq!(UserFields::of_entry(headers.metadata), Some(fields));
+}
+
+/// The properties are those of Java's `reconsumeLater`.
+#[test]
+fn a_retried_message_returns_to_its_first_topic_and_can_be_retried_again() {
+    let retried = with_properties(&[
+        ("color", "red"),
+        ("REAL_TOPIC", "persistent://public/default/t-partition-5"),
+        ("REAL_SUBSCRIPTION", "sub"),
+        ("ORIGIN_MESSAGE_ID", "1:2:5"),
+        ("RECONSUMETIMES", "3"),
+        ("DELAY_TIME", "1000"),
+    ]);
+    let by_broker = build("t-sub-RETRY", &request(retried.clone())).unwrap();
+    assert_eq!(origin_of(&by_broker[0]).unwrap().message_id, "1:2:5");
+    for dead_letter in [by_broker[0].entry.clone(), retried] {
+        let back = returned(dead_letter).remove(0);
+        assert_eq!(read(&back).0.properties, [pair("color", "red")]);
+        assert_eq!(back.partition, Some(5));
+    }
+}
+
+/// Go batches the dead letters of all partitions.
+#[test]
+fn each_message_of_a_batch_returns_to_its_own_partition() {
+    let mut batch = BatchBuilder::new();
+    for partition in [6, 1] {
+        let single = SingleMessageMetadata {
+            properties: vec![pair("REAL_TOPIC", &format!("t-partition-{partition}"))],
+            ..SingleMessageMetadata::default()
+        };
+        batch.push(single, b"x");
+    }
+    let metadata = MessageMetadata {
+        num_messages_in_batch: Some(2),
+        properties: vec![pair("REAL_TOPIC", "t-partition-6")],
+        ..metadata()
+    };
+    let back = returned(encode_entry(&metadata, &batch.finish()));
+    let partitions = Vec::from_iter(back.iter().map(|copy| copy.partition));
+    assert_eq!(partitions, [Some(6), Some(1)]);
+}
+
+#[test]
+fn a_large_message_of_a_compressed_batch_stays_compressed() {
+    let content = vec![b'x'; 7_000_000];
+    let mut batch = BatchBuilder::new();
+    batch.push(SingleMessageMetadata::default(), &content);
+    let plain = batch.finish();
+    let batched = MessageMetadata {
+        num_messages_in_batch: Some(1),
+        compression: Some(CompressionType::Lz4 as i32),
+        uncompressed_size: Some(plain.len() as u32),
+        ..metadata()
+    };
+    let payload = compress(CompressionType::Lz4, &plain).unwrap();
+    let dead_letter = entries_for(encode_entry(&batched, &payload), None).remove(0);
+    // Earlier releases stored it so.
+    let uncompressed = encode_entry(&metadata(), &content);
+    for (copy, codec) in [
+        (dead_letter, CompressionType::Lz4),
+        (returned(uncompressed).remove(0), CompressionType::Zstd),
+    ] {
+        let (metadata, payload) = read(&copy);
+        assert!(copy.entry.len() < 100_000, "{}", copy.entry.len());
+        assert_eq!(metadata.compression(), codec);
+        let size = metadata.uncompressed_size() as usize;
+        assert!(decompress(codec, &payload, size).unwrap() == content);
+    }
+}
+
+#[test]
+fn a_message_without_room_for_its_origin_is_refused() {
+    let limit = max_entry_size(DEFAULT_MAX_MESSAGE_SIZE, 1);
+    let entry = encode_entry(&metadata(), &vec![0; limit - 30]);
+    assert!(entry.len() <= limit);
+    let error = build("t", &request(entry)).err().unwrap();
+    assert!(error.contains("maxMessageSize"), "{error}");
 }

@@ -1,14 +1,17 @@
-use crate::entry::metadata_of;
+use crate::contents::metadata_of;
 use crate::{DeadLetterEffect, DeadLetterInput, DeadLetterProducer, session_of, shard_of};
 use bytes::Bytes;
 use hulse_events::{
-    BrokerError, DeadLetterChunk, DeadLetterError, DeadLetterRequest, ErrorCode, Publish,
-    SchemaData, SchemaRequest, SessionEvent, StoredEntry, TopicCommand, VersionedSchema,
+    BrokerError, CompatibilityStrategy, DeadLetterChunk, DeadLetterError, DeadLetterRequest,
+    ErrorCode, Publish, SchemaData, SchemaRequest, SessionEvent, StoredEntry, TopicCommand,
+    VersionedSchema,
 };
 use hulse_model::{Now, Position, SessionId, ShardId, TopicName};
 use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
-use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
+use hulse_pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE;
+use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 
 struct Fixture {
     producer: DeadLetterProducer,
@@ -16,6 +19,7 @@ struct Fixture {
     commands: Vec<(String, TopicCommand)>,
     responses: Vec<(u64, Result<(), DeadLetterError>)>,
     /// The latest of each.
+    stored_in_spite_of_error: Vec<u32>,
     request_id: u64,
     producer_id: u64,
 }
@@ -26,6 +30,7 @@ impl Fixture {
             producer: DeadLetterProducer::new(ShardId(2)),
             commands: Vec::new(),
             responses: Vec::new(),
+            stored_in_spite_of_error: Vec::new(),
             request_id: 0,
             producer_id: 0,
         }
@@ -49,7 +54,8 @@ impl Fixture {
                         .push((to.topic.local().to_owned(), to.command));
                 }
                 DeadLetterEffect::Response(topic, response) => {
-                    assert!(["t", "orders-sub-DLQ"].contains(&topic.local()));
+                    assert_eq!(topic.local(), "t");
+                    self.stored_in_spite_of_error = response.stored;
                     self.responses
                         .push((response.op_id, response.result.map(drop)));
                 }
@@ -64,6 +70,25 @@ impl Fixture {
     fn request(&mut self, op_id: u64, entry: Bytes) {
         let from = TopicName::parse("t").unwrap();
         self.handle(DeadLetterInput::Request(from, request(op_id, entry)));
+    }
+
+    /// A request that is sent before the previous one is answered.
+    fn request_next(&mut self, op_id: u64, entry: Bytes) {
+        let request = DeadLetterRequest {
+            follows: true,
+            ..request(op_id, entry)
+        };
+        let from = TopicName::parse("t").unwrap();
+        self.handle(DeadLetterInput::Request(from, request));
+    }
+
+    fn refuse(&mut self) {
+        self.send_event(SessionEvent::NotStored {
+            producer_id: self.producer_id,
+            sequence_id: 0,
+            highest_sequence_id: None,
+            error: BrokerError::new(ErrorCode::NotAllowedError, "too large"),
+        });
     }
 
     /// `place` is the chunk's id, of three.
@@ -145,6 +170,10 @@ fn request(op_id: u64, entry: Bytes) -> DeadLetterRequest {
         },
         remaining: None,
         chunk: None,
+        follows: false,
+        attempts: 3,
+        last_consumer: Some("worker".to_owned()),
+        message_size_max: DEFAULT_MAX_MESSAGE_SIZE,
     }
 }
 
@@ -350,9 +379,14 @@ fn every_failure_produces_a_response() {
 
 #[test]
 fn schema_is_registered_with_target() {
-    let published_version = |at_target: Result<Option<VersionedSchema>, BrokerError>| {
+    let register = |is_redrive: bool, at_target| {
         let mut fixture = Fixture::new();
-        fixture.request(5, entry(10, Some(vec![0, 0, 0, 0, 0, 0, 0, 7])));
+        let request = DeadLetterRequest {
+            is_redrive,
+            ..request(5, entry(10, Some(vec![0, 0, 0, 0, 0, 0, 0, 7])))
+        };
+        let from = TopicName::parse("t").unwrap();
+        fixture.handle(DeadLetterInput::Request(from, request));
         fixture.found(0);
         fixture.take();
         fixture.ready(-1);
@@ -376,6 +410,7 @@ fn schema_is_registered_with_target() {
                     request:
                         SchemaRequest::Check {
                             purpose: hulse_events::SchemaPurpose::Register,
+                            strategy,
                             ..
                         },
                     ..
@@ -386,45 +421,106 @@ fn schema_is_registered_with_target() {
             panic!("{commands:?}");
         };
         assert_eq!(home, "graves");
+        let takes_any = *strategy == Some(CompatibilityStrategy::AlwaysCompatible);
+        assert_eq!(takes_any, !is_redrive);
         fixture.send_event(SessionEvent::Schema {
             request_id: fixture.request_id,
             result: at_target,
         });
-        version(&fixture.take())
+        fixture
     };
-    assert_eq!(
-        published_version(Ok(Some(schema(2)))),
-        Some(vec![0, 0, 0, 0, 0, 0, 0, 2])
-    );
+    let published = register(false, Ok(Some(schema(2)))).take();
+    assert_eq!(version(&published), Some(vec![0, 0, 0, 0, 0, 0, 0, 2]));
+    // Consumers would decode it with another schema.
     let other = BrokerError::new(ErrorCode::IncompatibleSchema, "another");
-    assert_eq!(
-        published_version(Err(other)),
-        None,
-        "consumers use their own schema"
-    );
+    let mut fixture = register(true, Err(other));
+    assert_eq!(fixture.take_published(), "close");
+    assert!(matches!(
+        fixture.responses[..],
+        [(5, Err(DeadLetterError::Unfit { .. }))]
+    ));
+}
+
+/// How many of these requests are taken.
+fn flood(fixture: &mut Fixture, tenant: &str, target: &str, bytes: usize, count: u64) -> usize {
+    let busy_before = fixture.responses.len();
+    for op_id in 0..count {
+        let request = DeadLetterRequest {
+            target: TopicName::parse(target).unwrap(),
+            ..request(op_id, entry(bytes, None))
+        };
+        let source = TopicName::parse(&format!("{tenant}/ns/t")).unwrap();
+        fixture.handle(DeadLetterInput::Request(source, request));
+    }
+    count as usize - (fixture.responses.len() - busy_before)
 }
 
 #[test]
-fn transfers_are_limited_by_count_and_bytes() {
+fn a_slow_target_leaves_room_for_other_targets_and_tenants() {
+    for (bytes, per_target, reserve) in [(1, 250, 64), (4_000_000, 4, 1)] {
+        let mut fixture = Fixture::new();
+        let count = per_target as u64 + 3;
+        for target in ["a", "b", "c", "d"] {
+            assert_eq!(flood(&mut fixture, "one", target, bytes, count), per_target);
+        }
+        assert_eq!(flood(&mut fixture, "one", "e", bytes, count), 0);
+        assert_eq!(flood(&mut fixture, "two", "f", bytes, count), reserve);
+        let source = TopicName::parse("one/ns/t").unwrap();
+        fixture.handle(DeadLetterInput::Cancel(source));
+        assert_eq!(flood(&mut fixture, "one", "e", bytes, count), per_target);
+    }
+}
+
+#[test]
+fn no_request_overtakes_a_refused_one() {
     let mut fixture = Fixture::new();
-    for op_id in 0..20 {
-        fixture.request(op_id, entry(5_000_000, None));
+    fixture.request(1, entry(1, None));
+    fixture.request_next(2, entry(1, None));
+    fixture.request_next(3, entry(1, Some(vec![0; 8])));
+    fixture.found(0);
+    fixture.ready(-1);
+    assert_eq!(fixture.take_published(), "0 1");
+    fixture.refuse();
+    // The subscription has sent it before it learnt of that.
+    fixture.request_next(4, entry(1, None));
+    assert!(matches!(
+        fixture.responses[..],
+        [
+            (1, Err(DeadLetterError::Unfit { .. })),
+            (2, Err(DeadLetterError::Busy)),
+            (3, Err(DeadLetterError::Busy)),
+            (4, Err(DeadLetterError::Busy)),
+        ]
+    ));
+    assert_eq!(fixture.take_published(), "close");
+    assert_eq!(fixture.producer.leftover_state(), 0);
+}
+
+#[test]
+fn a_refusal_within_a_batch_names_the_stored_messages_and_the_keys() {
+    let mut batch = BatchBuilder::new();
+    for key in ["a", "b", "c"] {
+        let single = SingleMessageMetadata {
+            partition_key: Some(key.to_owned()),
+            ..SingleMessageMetadata::default()
+        };
+        batch.push(single, b"x");
     }
-    let rejected = fixture.responses.len();
-    assert_eq!(rejected, 7, "64 MB hold 13 of them");
-    let busy = |(_, result)| result == Err(DeadLetterError::Busy);
-    assert!(fixture.responses.iter().cloned().all(busy));
-    let request_id = fixture.request_id;
-    fixture.send_event(SessionEvent::TopicNeedsCreation {
-        request_id,
-        partitions: 1,
-    });
-    fixture.request(99, entry(5_000_000, None));
-    assert_eq!(fixture.responses.len(), 20, "capacity is available again");
-    for op_id in 100..2000 {
-        fixture.request(op_id, entry(1, None));
-    }
-    assert_eq!(fixture.responses.len(), 20 + 901, "a thousand at a time");
+    let metadata = MessageMetadata {
+        num_messages_in_batch: Some(3),
+        ..metadata_of(&entry(1, None)).unwrap()
+    };
+    let mut fixture = Fixture::new();
+    fixture.request(1, encode_entry(&metadata, &batch.finish()));
+    fixture.found(0);
+    fixture.ready(-1);
+    fixture.stored();
+    fixture.refuse();
+    let [(1, Err(DeadLetterError::Unfit { keys, .. }))] = &fixture.responses[..] else {
+        panic!("{:?}", fixture.responses);
+    };
+    assert_eq!(keys.len(), 3);
+    assert_eq!(fixture.stored_in_spite_of_error, [0]);
 }
 
 #[test]
@@ -467,35 +563,25 @@ fn batch_memory_estimate_includes_names() {
         fixture.responses.len()
     };
     assert_eq!(rejected("sub"), 0);
-    assert_eq!(rejected(&"s".repeat(4000)), 13, "8.6 MB each");
+    assert_eq!(rejected(&"s".repeat(2000)), 18, "6.6 MB each");
 }
 
 #[test]
-fn nothing_is_published_between_the_chunks_of_a_message() {
+fn the_chunks_of_a_message_share_a_producer_and_a_sequence_id() {
     let mut fixture = Fixture::new();
     fixture.request_chunk(1, "a", 0);
-    fixture.request_chunk(2, "b", 0);
-    fixture.request(3, entry(10, None));
     fixture.found(0);
     fixture.ready(-1);
     fixture.stored();
     assert_eq!(fixture.take_published(), "a0");
-    for (op_id, uuid, place) in [(4, "b", 1), (5, "a", 1), (6, "b", 2), (7, "a", 2)] {
-        fixture.request_chunk(op_id, uuid, place);
-    }
-    assert_eq!(fixture.take_published(), "a0 a0 b1 b1 b1 2");
-    (0..6).for_each(|_| fixture.stored());
-    assert_eq!(
-        fixture.responses,
-        [1, 5, 7, 2, 4, 6, 3].map(|op_id| (op_id, Ok(())))
-    );
-    assert_eq!(
-        (
-            fixture.take_published().as_str(),
-            fixture.producer.leftover_state()
-        ),
-        ("close", 0)
-    );
+    fixture.request_chunk(2, "a", 1);
+    fixture.request_chunk(3, "a", 2);
+    fixture.request_next(4, entry(10, None));
+    assert_eq!(fixture.take_published(), "a0 a0 1");
+    (0..3).for_each(|_| fixture.stored());
+    assert_eq!(fixture.responses, [1, 2, 3, 4].map(|op_id| (op_id, Ok(()))));
+    assert_eq!(fixture.take_published(), "close");
+    assert_eq!(fixture.producer.leftover_state(), 0);
 }
 
 /// The topic then abandons the message at once.
@@ -540,7 +626,7 @@ fn the_open_copy_goes_on_when_the_queue_is_full() {
     fixture.request_chunk(1, "a", 0);
     fixture.found(0);
     fixture.ready(-1);
-    (10..2000).for_each(|op_id| fixture.request(op_id, entry(1, None)));
+    flood(&mut fixture, "public", "graves", 1, 300);
     fixture.request_chunk(2, "a", 1);
     assert_eq!(fixture.take_published(), "a0 a0");
 }
@@ -566,62 +652,4 @@ fn a_reopened_producer_fails_only_a_chunk() {
             (is_chunk, 0)
         );
     }
-}
-
-#[test]
-fn a_redrive_takes_the_subscription_s_own_messages_to_their_partition() {
-    let redrive = |source: &str, properties: &[(&str, &str)]| {
-        let pair = |(key, value): &(&str, &str)| KeyValue {
-            key: Some((*key).to_owned()),
-            value: Some((*value).to_owned()),
-        };
-        let metadata = MessageMetadata {
-            properties: properties.iter().map(pair).collect(),
-            ..metadata_of(&entry(1, None)).unwrap()
-        };
-        let request = DeadLetterRequest {
-            is_redrive: true,
-            target: TopicName::parse("orders").unwrap(),
-            ..request(1, encode_entry(&metadata, b"x"))
-        };
-        let mut fixture = Fixture::new();
-        fixture.handle(DeadLetterInput::Request(
-            TopicName::parse(source).unwrap(),
-            request,
-        ));
-        fixture.found(8);
-        fixture.ready(-1);
-        let (to, TopicCommand::Publish(publish)) = fixture.take().pop()? else {
-            panic!("not published")
-        };
-        assert_eq!(
-            metadata_of(&publish.entry).unwrap().replicate_to,
-            ["__local__", "hulse.subscription:sub"]
-        );
-        Some(to)
-    };
-    let origin = (
-        "REAL_TOPIC",
-        "persistent://public/default/orders-partition-5",
-    );
-    let returned = Some("orders-partition-5".to_owned());
-    assert_eq!(
-        redrive("t", &[origin, ("REAL_SUBSCRIPTION", "sub")]),
-        returned
-    );
-    assert_eq!(redrive("orders-sub-DLQ", &[origin]), returned);
-    // As the Python client 3.13 writes it.
-    assert_eq!(redrive("orders-partition-5-sub-DLQ", &[origin]), returned);
-    assert_eq!(redrive("t", &[origin]), None);
-    assert_eq!(
-        redrive("orders-sub-DLQ", &[origin, ("REAL_SUBSCRIPTION", "other")]),
-        None
-    );
-    assert_eq!(
-        redrive(
-            "t",
-            &[("REAL_TOPIC", "bills"), ("REAL_SUBSCRIPTION", "sub")]
-        ),
-        None
-    );
 }

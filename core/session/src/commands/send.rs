@@ -9,24 +9,12 @@ use bytes::Bytes;
 use hulse_events::transactions::{TxnId, TxnUse};
 use hulse_events::{BrokerError, ErrorCode, Publish, TopicCommand};
 use hulse_model::{Domain, Position, ProducerId};
+use hulse_pulsar_wire::dead_letter::Origin;
 use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum};
-use hulse_pulsar_wire::frame::max_frame_size;
+use hulse_pulsar_wire::frame::max_entry_size;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandSend, CommandSendError, CommandSendReceipt, MessageIdData};
-
-/// Space reserved for the MESSAGE command, excluding the ack set. The frame limit is the same in
-/// both directions and MESSAGE is longer than SEND, so without this some entries could be published
-/// but never delivered.
-///
-/// `Expectation:` entries are checked against the frame limit, not `max_message_size`. Chunks from
-/// the C++ client (and so Python and Node) exceed the latter by the checksum and metadata length,
-/// and Java applies it only to the payload. Pulsar also checks only the frame limit, unless the
-/// topic has a smaller one.
-const MESSAGE_HEADER_BYTES_MAX: u32 = 1024;
-
-/// Maximum encoded size of one ack set word (64 messages) in MESSAGE.
-const ACK_WORD_BYTES_MAX: usize = 11;
 
 /// Minimum size of a batched message: the metadata length and the one required metadata field.
 const BATCHED_MESSAGE_BYTES_MIN: u32 = 6;
@@ -86,7 +74,7 @@ fn publish(
     entry: &Bytes,
 ) -> Result<Publish, BrokerError> {
     let max = session.settings.max_message_size;
-    let limit = max_frame_size(max).saturating_sub(MESSAGE_HEADER_BYTES_MAX) as usize;
+    let limit = max_entry_size(max, 1);
     let too_large = |limit: usize| {
         let bytes = entry.len();
         not_allowed(format!(
@@ -112,14 +100,10 @@ fn publish(
     })?;
     let metadata = peek(headers.metadata).map_err(|error| unreadable(&error))?;
     // Otherwise a producer could hide messages from the other subscriptions.
-    if let Some(producer) = metadata
-        .only_for
-        .and_then(|_| session.producers.get(command.producer_id()))
-    {
-        let allowed =
-            session.authorize(Action::ForwardDeadLetters, Resource::Topic(&producer.topic));
-        allowed
-            .map_err(|_| not_allowed("Only brokers may address a message to one subscription"))?;
+    if metadata.only_for.is_some() && !is_broker(session, command.producer_id()) {
+        return Err(not_allowed(
+            "Only brokers may address a message to one subscription",
+        ));
     }
     let transaction = transaction(session, command, &metadata)?;
     let messages = metadata.message_count();
@@ -129,13 +113,16 @@ fn publish(
             "Batch declares {messages} messages, more than the {limit} that fit"
         )));
     }
-    let words = (messages > 1).then(|| messages.div_ceil(64) as usize);
-    let limit = limit.saturating_sub(words.unwrap_or(0) * ACK_WORD_BYTES_MAX);
+    let limit = max_entry_size(max, messages);
     if entry.len() > limit {
         return Err(too_large(limit));
     }
-    let replacement =
+    let mut replacement =
         markers::replace_if_forbidden(session, command.producer_id(), &metadata, headers.metadata);
+    // Refusing it would stop a link that relays a dead-letter topic under an ordinary role.
+    if metadata.has_origin && replacement.is_none() && !is_broker(session, command.producer_id()) {
+        replacement = Some(Origin::remove(entry).map_err(|error| unreadable(&error))?);
+    }
     let entry = replacement.as_ref().unwrap_or(entry);
     Ok(Publish {
         is_chunk: metadata.is_chunk(),
@@ -150,6 +137,15 @@ fn publish(
             .and_then(|due_ms| u64::try_from(due_ms).ok()),
         entry: add_checksum(entry).map_err(|error| unreadable(&error))?,
         transaction,
+    })
+}
+
+/// Whether the producer's role is one that brokers use among themselves.
+fn is_broker(session: &Session, id: ProducerId) -> bool {
+    session.producers.get(id).is_some_and(|producer| {
+        session
+            .authorize(Action::ForwardDeadLetters, Resource::Topic(&producer.topic))
+            .is_ok()
     })
 }
 

@@ -2,14 +2,13 @@
 //! [`Dispatcher::take_range`] what an [`AckPlan`] says. Both take a chunked message whole or not at all.
 
 use super::ack_plan::{AckPlan, AckTarget, CutMessage, Obstacles, Part};
-use super::mode::Mode;
 use super::outstanding::Row;
 use super::resume_point::ResumePoint;
 use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, Context, broker_error};
 use hulse_cursor::{AckError, AckOutcome};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
-use hulse_model::{AckSet, Instant, Now, Position, WallTime};
+use hulse_model::{AckSet, Now, Position, WallTime};
 use std::collections::BTreeSet;
 
 /// What becomes of a message that begins before the position that a cursor moves to, and ends after.
@@ -72,7 +71,7 @@ impl Dispatcher {
             AckKind::Cumulative => BTreeSet::new(),
         };
         for id in ids.iter().filter(|id| !unseen.contains(&id.position)) {
-            match self.apply_ack(sender, kind, id, view, now.instant) {
+            match self.apply_ack(sender, kind, id, view, now) {
                 Ok(acked) => count += acked.entries.max(u64::from(acked.messages)),
                 Err(error) => {
                     self.totals.acks_ignored += 1;
@@ -113,7 +112,7 @@ impl Dispatcher {
         kind: AckKind,
         id: &AckId,
         view: &TopicView<'_>,
-        now: Instant,
+        now: Now,
     ) -> Result<AckOutcome, AckError> {
         let named = AckTarget::new(id.position, id.remaining.as_ref());
         let mut target = named;
@@ -306,14 +305,17 @@ impl Dispatcher {
         cut: Cut,
         view: &TopicView<'_>,
     ) -> Result<(), AckError> {
-        let up_to = match &self.mode {
-            // Later dead letters are not in its backlog, and the next redrive must find them.
-            Mode::Redrive(redrive) if up_to > redrive.until => {
-                let last = view.entry_ranges.at_or_before(redrive.until);
-                last.unwrap_or(Position::EARLIEST)
-            }
-            _ => up_to,
-        };
+        let up_to = self.within_redrive(up_to, view);
+        self.take_up_to(up_to, cut, view)
+    }
+
+    /// Like [`Self::ack_to`], also beyond the end of a redrive.
+    pub(super) fn take_up_to(
+        &mut self,
+        up_to: Position,
+        cut: Cut,
+        view: &TopicView<'_>,
+    ) -> Result<(), AckError> {
         let after = self.cursor().mark_delete();
         if up_to <= after {
             return Ok(());

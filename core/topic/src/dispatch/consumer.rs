@@ -56,6 +56,8 @@ pub(crate) struct Consumer {
     pub(super) blocked: bool,
     /// It is being sent the chunks of a message, and gets nothing else meanwhile.
     pub(super) is_within_message: bool,
+    /// It has a message that may have crashed an earlier consumer, and gets nothing else meanwhile.
+    pub(super) has_suspect: bool,
     /// Bytes dispatched but not yet written to the connection.
     pub(super) unwritten_bytes: u64,
     /// Limit for `unwritten_bytes`. A single entry may exceed it.
@@ -131,6 +133,7 @@ impl Consumer {
             permits_while_blocked: 0,
             blocked: false,
             is_within_message: false,
+            has_suspect: false,
             unwritten_bytes: 0,
             unwritten_bytes_max,
             unacked: 0,
@@ -178,6 +181,7 @@ impl Consumer {
         self.permits > 0
             && !self.blocked
             && !self.is_within_message
+            && !self.has_suspect
             && self.unwritten_bytes < self.unwritten_bytes_max
     }
 

@@ -143,6 +143,12 @@ impl Consumers {
         let removed = old.map_or(0, Row::delivered_messages);
         let added = new.map_or(0, Row::delivered_messages);
         consumer.unacked = consumer.unacked + added - removed;
+        if old.is_some_and(|row| row.is_suspect) && removed > 0 {
+            consumer.has_suspect = false;
+        }
+        if new.is_some_and(|row| row.is_suspect) && added > 0 {
+            consumer.has_suspect = true;
+        }
         let per_consumer = settings.unacked_per_consumer_max;
         if added > removed {
             consumer.blocked |= per_consumer > 0 && consumer.unacked >= per_consumer;

@@ -91,5 +91,6 @@ impl Dispatcher {
         *self.cursor.get_mut() = before;
         self.sent_before_rewind = None;
         self.restore_rollbacks(view);
+        self.restore_failures(view);
     }
 }

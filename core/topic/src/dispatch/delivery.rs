@@ -291,10 +291,13 @@ impl Dispatcher {
                         return self.reader.pop(source).is_some();
                     }
                 }
-                if !self.is_redrive() && !self.is_exhausted(position, &row) {
-                    return self.route(source, row, cost, view, ctx, outbox);
+                if self.is_redrive() {
+                    return self.redrive_head(source, row, view, ctx);
                 }
-                State::Waiting(Wait::DeadLetter)
+                match self.wait_after_failure(position, &row, ctx.now) {
+                    Some(wait) => State::Waiting(wait),
+                    None => return self.route(source, row, cost, view, ctx, outbox),
+                }
             };
         self.set_row(position, row.with(waits), view.settings);
         self.reader.pop(source).is_some()

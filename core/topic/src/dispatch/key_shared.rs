@@ -174,7 +174,7 @@ impl KeyShared {
     /// Takes a ready message into the packed tail of its key, if it needs no row.
     pub fn pack(&mut self, position: Position, row: &Row) -> bool {
         row.hash != 0
-            && row.redeliveries == 0
+            && !row.has_failed()
             && self.queues.pack(row.hash, position, EntrySize::of(row))
     }
 

@@ -30,6 +30,7 @@ impl Dispatcher {
         ctx: &mut Context<'_>,
     ) {
         self.restore_rollbacks(view);
+        self.restore_failures(view);
         if self.consumers.is_empty() {
             self.mode = Mode::new(kind, sharing, view.settings);
             self.rewind(view.settings);
@@ -47,7 +48,7 @@ impl Dispatcher {
         if !self.choose_active(view, ctx) {
             self.notify(client_key, ctx);
         }
-        self.report_inactive_policy(ctx);
+        self.report_policy_warnings(ctx);
     }
 
     /// Removes consumers, requeues their messages and discards their permits. Rebalances once,

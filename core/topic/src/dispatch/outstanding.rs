@@ -30,6 +30,18 @@ pub(super) enum Wait {
     DeadLetter,
     /// The receipt for that copy.
     Copy,
+    /// The next attempt at a copy, after it or an earlier message of its key was unfit for the target.
+    NextCopy,
+}
+
+impl State {
+    /// Whether the message is on its way to another topic.
+    pub fn is_leaving(self) -> bool {
+        matches!(
+            self,
+            State::Waiting(Wait::DeadLetter | Wait::Copy | Wait::NextCopy)
+        )
+    }
 }
 
 /// A message, a batch, or a chunked message at the position of its last chunk.
@@ -46,6 +58,9 @@ pub(super) struct Row {
     pub hash: u16,
     /// Counts requests and aborts, but not disconnects.
     pub redeliveries: u32,
+    /// It was among several whose consumer lost its connection, and has one attempt left. Its next
+    /// consumer gets nothing after it, so that another loss can be put down to it.
+    pub is_suspect: bool,
 }
 
 impl Row {
@@ -58,6 +73,7 @@ impl Row {
             batch_size: 0,
             hash: 0,
             redeliveries: 0,
+            is_suspect: false,
         }
     }
 
@@ -77,16 +93,18 @@ impl Row {
     /// The row in another state; `None` if that needs none.
     pub fn with(self, state: State) -> Option<Row> {
         // These outlive the consumers, and the next ones may hash keys differently.
-        let keeps_hash = !matches!(
-            state,
-            State::Unread | State::Waiting(Wait::DeadLetter | Wait::Copy)
-        );
+        let keeps_hash = state != State::Unread && !state.is_leaving();
         let hash = if keeps_hash { self.hash } else { 0 };
-        (state != State::Unread || self.redeliveries > 0).then_some(Row {
+        (state != State::Unread || self.has_failed()).then_some(Row {
             state,
             hash,
             ..self
         })
+    }
+
+    /// Whether the row has a history, which would be lost without it.
+    pub fn has_failed(&self) -> bool {
+        self.redeliveries > 0 || self.is_suspect
     }
 
     /// Whether `bytes` comes from the message itself, and is no estimate.
@@ -123,8 +141,10 @@ pub(super) struct Outstanding {
     /// Ready messages without a hash. The others are in the queues of their keys.
     ready: BTreeSet<Position>,
     backoff: BTreeSet<(Instant, Position)>,
-    /// Also those that are being copied.
+    /// All that are leaving.
     dead_letters: BTreeSet<Position>,
+    /// Those of them that wait for their turn.
+    next_dead_letters: BTreeSet<Position>,
     /// The messages whose individual acks an open transaction was refused, and who sent those.
     refused: BTreeMap<(TxnId, Position), ClientKey>,
 }
@@ -174,7 +194,11 @@ impl Outstanding {
             State::Waiting(Wait::Backoff(until)) => {
                 update(&mut self.backoff, (until, position), is_added)
             }
-            State::Waiting(Wait::DeadLetter | Wait::Copy) => {
+            State::Waiting(Wait::DeadLetter) => {
+                update(&mut self.dead_letters, position, is_added);
+                update(&mut self.next_dead_letters, position, is_added);
+            }
+            State::Waiting(Wait::Copy | Wait::NextCopy) => {
                 update(&mut self.dead_letters, position, is_added)
             }
             _ => {}
@@ -196,14 +220,11 @@ impl Outstanding {
         self.backoff.first().copied()
     }
 
-    /// The dead letters that wait for their turn: those after a position, and then the others.
-    pub fn dead_letters(&self, after: Position) -> impl Iterator<Item = (Position, Row)> {
-        let all = self
-            .dead_letters
-            .range(after.after()..)
-            .chain(self.dead_letters.range(..=after));
-        let all = all.filter_map(|position| Some((*position, self.get(*position)?)));
-        all.filter(|(_, row)| row.state == State::Waiting(Wait::DeadLetter))
+    /// The dead letters that wait for their turn, in order.
+    pub fn next_dead_letters(&self) -> impl Iterator<Item = (Position, Row)> {
+        self.next_dead_letters
+            .iter()
+            .filter_map(|position| Some((*position, self.get(*position)?)))
     }
 
     /// The messages in backoff or on their way to the dead-letter topic.
@@ -260,7 +281,8 @@ impl Outstanding {
         // Invariant: each queue has exactly the messages in its state.
         assert!(
             (&expected.ready, &expected.backoff, &expected.dead_letters)
-                == (&self.ready, &self.backoff, &self.dead_letters),
+                == (&self.ready, &self.backoff, &self.dead_letters)
+                && expected.next_dead_letters == self.next_dead_letters,
             "the queues do not match the table"
         );
     }

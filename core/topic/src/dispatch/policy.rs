@@ -4,19 +4,13 @@ use crate::subscription::admission::is_reserved;
 use hulse_cursor::Cursor;
 use hulse_events::CursorProperty;
 use hulse_events::dead_letter::{
+    BACKOFF_MAX_MS as BACKOFF_MAX, BACKOFF_MS as BACKOFF, COUNT_LOST_CONNECTIONS as COUNT_LOST,
     DEAD_LETTER_DELIVERIES as DELIVERIES, DEAD_LETTER_ROLE,
     DEAD_LETTER_SUBSCRIPTION as INITIAL_SUBSCRIPTION, DEAD_LETTER_TOPIC as TARGET,
-    default_dead_letter_topic,
+    default_dead_letter_topic, intended_property,
 };
 use hulse_model::{Backoff, Domain, TopicName};
 use std::time::Duration;
-
-/// If `true`, a broken connection counts as a redelivery request for the consumer's pending acks.
-const COUNT_LOST: &str = "hulse.dead-letter.count-lost-connections";
-/// The backoff before the first redelivery, in milliseconds. It doubles each time.
-const BACKOFF: &str = "hulse.redelivery.backoff-ms";
-/// The maximum backoff, in milliseconds.
-const BACKOFF_MAX: &str = "hulse.redelivery.backoff-max-ms";
 
 /// An unknown property with one of these prefixes is rejected as a typo.
 const RESERVED_PREFIXES: [&str; 2] = [
@@ -81,9 +75,12 @@ impl RetryPolicy {
                     .iter()
                     .any(|prefix| key.starts_with(prefix)) =>
                 {
+                    let guess =
+                        intended_property(key).map(|name| format!(". Did you mean {name}?"));
                     return Err(format!(
                         "Unknown property {key}; valid properties are {DELIVERIES}, \
-                         {COUNT_LOST}, {TARGET}, {INITIAL_SUBSCRIPTION}, {BACKOFF} and {BACKOFF_MAX}"
+                         {COUNT_LOST}, {TARGET}, {INITIAL_SUBSCRIPTION}, {BACKOFF} and {BACKOFF_MAX}{}",
+                        guess.unwrap_or_default()
                     ));
                 }
                 _ => {}

@@ -34,9 +34,11 @@ impl Dispatcher {
     /// The first unread, unacknowledged entry, and the last readable one.
     pub fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
         let until = view.entry_ranges.last()?.min(self.read_limit(view));
-        let from = self
-            .cursor()
-            .next_unacked(view.entry_ranges, self.reader.read_to())?;
+        let after = match &self.mode {
+            Mode::Redrive(redrive) => self.reader.read_to().max(redrive.start()),
+            _ => self.reader.read_to(),
+        };
+        let from = self.cursor().next_unacked(view.entry_ranges, after)?;
         (from <= until).then_some((from, until))
     }
 

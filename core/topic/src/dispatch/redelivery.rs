@@ -4,8 +4,10 @@ use super::outstanding::{Row, State, Wait};
 use super::{Dispatcher, TopicView};
 use crate::TopicSettings;
 use crate::context::ClientKey;
-use hulse_model::{Instant, Position};
-use std::time::Duration;
+use hulse_model::{Now, Position};
+
+/// Stands in for the size of a message, and limits a read to a few entries.
+const UNKNOWN_BYTES: u32 = 256 * 1024;
 
 impl Dispatcher {
     /// Handles REDELIVER_UNACKNOWLEDGED_MESSAGES: for `positions`, or for all that the consumer has if
@@ -17,7 +19,7 @@ impl Dispatcher {
         positions: &[Position],
         epoch: Option<u64>,
         view: &TopicView<'_>,
-        now: Instant,
+        now: Now,
     ) {
         if self.mode.is_shared() {
             self.recall_unsent(Some(sender), view.settings);
@@ -55,19 +57,36 @@ impl Dispatcher {
     }
 
     /// Handles a broken consumer connection. A poison message may crash each consumer in turn, so
-    /// the policy can count this as a redelivery request for all its messages.
-    pub fn on_connection_lost(
-        &mut self,
-        client_key: ClientKey,
-        view: &TopicView<'_>,
-        now: Instant,
-    ) {
-        if self.mode.is_shared()
-            && self
-                .policy()
-                .is_some_and(|policy| policy.counts_lost_connections)
-        {
-            self.redeliver(client_key, &[], None, view, now);
+    /// the policy can count this as a failed delivery of all its messages. But any one of several may
+    /// be the cause, so only a message that was alone can lose its last attempt that way.
+    pub fn on_connection_lost(&mut self, client_key: ClientKey, view: &TopicView<'_>, now: Now) {
+        let policy = self
+            .policy()
+            .filter(|policy| policy.counts_lost_connections);
+        let Some(policy) = policy.filter(|_| self.mode.is_shared()).cloned() else {
+            return;
+        };
+        self.recall_unsent(Some(client_key), view.settings);
+        let held = self
+            .outstanding
+            .positions(|row| row.holder() == Some(client_key));
+        let is_alone = held.len() == 1;
+        for position in held {
+            let is_last_attempt =
+                |row: Row| policy.is_exhausted(row.redeliveries.saturating_add(1));
+            if is_alone || !self.outstanding.get(position).is_some_and(is_last_attempt) {
+                self.retry(position, client_key, view.settings, now);
+            }
+            if let Some(row) = self.outstanding.get(position)
+                && !row.state.is_leaving()
+                && is_last_attempt(row)
+            {
+                let suspect = Row {
+                    is_suspect: true,
+                    ..row
+                };
+                self.set_row(position, Some(suspect), view.settings);
+            }
         }
     }
 
@@ -77,7 +96,7 @@ impl Dispatcher {
         position: Position,
         sender: ClientKey,
         settings: &TopicSettings,
-        now: Instant,
+        now: Now,
     ) {
         let Some(row) = self
             .outstanding
@@ -93,28 +112,76 @@ impl Dispatcher {
         let row = Row {
             redeliveries: row.redeliveries.saturating_add(1),
             messages: row.messages.max(1),
+            is_suspect: false,
             ..row
         };
-        let delay = self.policy().map_or(Duration::ZERO, |policy| {
-            policy.backoff_for(row.redeliveries)
-        });
-        let state = if self.is_exhausted(position, &row) {
-            State::Waiting(Wait::DeadLetter)
-        } else if delay.is_zero() {
-            State::Ready
-        } else {
-            State::Waiting(Wait::Backoff(now.after(delay)))
-        };
+        if let Some(dead_letters) = &mut self.dead_letters
+            && !dead_letters.policy().is_empty()
+        {
+            let consumer = self.consumers.find(sender);
+            dead_letters.failures_mut().add(
+                position,
+                row.redeliveries,
+                consumer.map(|consumer| consumer.name.clone()),
+                now.wall,
+                self.cursor.get_mut(),
+            );
+        }
+        let wait = self.wait_after_failure(position, &row, now);
+        let state = wait.map_or(State::Ready, State::Waiting);
         self.set_row(position, row.with(state), settings);
+    }
+
+    /// What the policy has a message wait for, instead of a consumer.
+    pub(super) fn wait_after_failure(
+        &mut self,
+        position: Position,
+        row: &Row,
+        now: Now,
+    ) -> Option<Wait> {
+        if row.redeliveries == 0 || !self.mode.is_shared() {
+            return None;
+        }
+        if self.is_exhausted(position, row) {
+            return Some(Wait::DeadLetter);
+        }
+        let ends = self.dead_letters.as_mut()?.backoff_end(position, now)?;
+        Some(Wait::Backoff(ends))
+    }
+
+    /// Gives the messages that have failed before the topic was loaded their counts again.
+    pub(super) fn restore_failures(&mut self, view: &TopicView<'_>) {
+        let Some(dead_letters) = &mut self.dead_letters else {
+            return;
+        };
+        let exists = |position| view.entry_ranges.contains(position);
+        let failures = dead_letters.failures_mut();
+        for (position, redeliveries) in failures.load(self.cursor.get_mut(), exists) {
+            let unread = Row {
+                state: State::Unread,
+                ..Row::ready(UNKNOWN_BYTES)
+            };
+            let row = Row {
+                redeliveries,
+                ..self.outstanding.get(position).unwrap_or(unread)
+            };
+            self.set_row(position, Some(row), view.settings);
+        }
+    }
+
+    /// Whether a failure has been counted since the last call.
+    pub fn take_new_failure_count(&mut self) -> bool {
+        let dead_letters = self.dead_letters.as_mut();
+        dead_letters.is_some_and(|found| found.failures_mut().take_new_count())
     }
 
     /// Has a message that dispatch has passed delivered again, without counting that.
     pub(super) fn give_back(&mut self, position: Position, settings: &TopicSettings) {
-        // The size of what the active consumer got is not kept. This one limits a read to a few entries.
+        // The size of what the active consumer got is not kept.
         let row = self
             .outstanding
             .get(position)
-            .unwrap_or(Row::ready(256 * 1024));
+            .unwrap_or(Row::ready(UNKNOWN_BYTES));
         self.requeue(position, row, settings);
     }
 
@@ -150,6 +217,12 @@ impl Dispatcher {
         position: Option<Position>,
         view: &TopicView<'_>,
     ) -> Result<(), String> {
+        self.restore_failures(view);
+        if let Some(dead_letters) = &mut self.dead_letters {
+            let message = position.map(|position| view.message_position(position));
+            let failures = dead_letters.failures_mut();
+            failures.release(message, self.cursor.get_mut());
+        }
         let Some(position) = position else {
             self.delayed
                 .release_all(view.entry_ranges.end(), self.cursor.get_mut());

@@ -115,15 +115,10 @@ impl Dispatcher {
 
     /// The unacknowledged entries. A redrive counts those that it still has to look at.
     pub fn backlog(&self, ranges: &EntryRanges) -> u64 {
-        let later = match &self.mode {
-            Mode::Redrive(redrive) => self
-                .cursor()
-                .holes_after(ranges, redrive.until)
-                .map(|run| run.last.abs_diff(run.first) + 1)
-                .sum(),
-            _ => 0,
-        };
-        self.cursor().backlog(ranges) - later
+        match &self.mode {
+            Mode::Redrive(redrive) => redrive.backlog(self.cursor(), ranges),
+            _ => self.cursor().backlog(ranges),
+        }
     }
 
     pub fn details(&self, entry_ranges: &EntryRanges) -> SubscriptionDetails {
@@ -224,9 +219,8 @@ impl Dispatcher {
         delivery_cutoff: u64,
     ) -> Lag {
         let (entry_ranges, message_counts) = (ledgers.entry_ranges(), ledgers.message_counts());
-        let mut all =
-            self.messages_after(self.cursor().mark_delete(), entry_ranges, message_counts);
         if let Mode::Redrive(redrive) = &self.mode {
+            let all = self.messages_after(redrive.start(), entry_ranges, message_counts);
             let later = self.messages_after(redrive.until, entry_ranges, message_counts);
             let deliverable = all.messages.saturating_sub(later.messages);
             return Lag {
@@ -235,6 +229,8 @@ impl Dispatcher {
                 ..Lag::default()
             };
         }
+        let mut all =
+            self.messages_after(self.cursor().mark_delete(), entry_ranges, message_counts);
         let first_entry = self
             .cursor()
             .next_unacked(entry_ranges, self.cursor().mark_delete());

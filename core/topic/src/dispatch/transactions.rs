@@ -13,7 +13,7 @@ use crate::context::{ClientKey, broker_error};
 use hulse_cursor::pending_acks::{Hold, PendingAckError, PendingAcks};
 use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
 use hulse_events::{AckKind, BrokerError, ErrorCode};
-use hulse_model::{AckSet, Instant, Now, Position};
+use hulse_model::{AckSet, Now, Position};
 use std::collections::BTreeMap;
 
 /// What an individual ack was for, whose transaction has failed.
@@ -51,7 +51,7 @@ impl Dispatcher {
         if let Some(up_to) = first
             && ack.kind == AckKind::Cumulative
         {
-            self.give_back_passed(up_to, Some(id), view, now.instant);
+            self.give_back_passed(up_to, Some(id), view, now);
             self.hold_cumulative(sender, ack, view, now.instant)?;
         } else if let Err(error) = self.hold_checked(ack, view) {
             let limit = view.settings.transactions.pending_acks_max;
@@ -138,7 +138,7 @@ impl Dispatcher {
             let state = self.outstanding.state(position);
             let is_gone = position > view.entry_ranges.end()
                 || self.cursor.is_acked(position, view)
-                || matches!(state, Some(State::Waiting(Wait::DeadLetter | Wait::Copy)));
+                || state.is_some_and(State::is_leaving);
             if is_gone {
                 Some(AckSet::full(0))
             } else {
@@ -166,12 +166,12 @@ impl Dispatcher {
         sender: ClientKey,
         ack: &TxnAck,
         view: &TopicView<'_>,
-        now: Instant,
+        now: Now,
     ) {
         // The ack that an abort has missed was only late.
         stored::take_missing_ack(self.cursor.get_mut());
         match ack.kind {
-            AckKind::Cumulative => self.refuse_cumulative(sender, ack, view, now),
+            AckKind::Cumulative => self.refuse_cumulative(sender, ack, view, now.instant),
             AckKind::Individual => {
                 let refused = ack
                     .ids
@@ -189,7 +189,7 @@ impl Dispatcher {
         up_to: Position,
         own: Option<TxnId>,
         view: &TopicView<'_>,
-        now: Instant,
+        now: Now,
     ) {
         let passed = self
             .outstanding
@@ -251,7 +251,7 @@ impl Dispatcher {
             self.finish_acks(mark_delete, view, now.wall);
         } else {
             returned.extend(refused.into_iter().map(Returned::refused));
-            self.return_messages(returned, view, now.instant);
+            self.return_messages(returned, view, now);
         }
         if has_failed_cumulative {
             self.resend_missing(view);
@@ -279,7 +279,7 @@ impl Dispatcher {
 
     /// Delivers messages again. Of a batch, all unacknowledged ones come: clients would count those
     /// that are left out as acknowledged.
-    fn return_messages(&mut self, mut returned: Vec<Returned>, view: &TopicView<'_>, now: Instant) {
+    fn return_messages(&mut self, mut returned: Vec<Returned>, view: &TopicView<'_>, now: Now) {
         returned.retain(|Returned { hold, .. }| {
             let is_taken = self
                 .cursor

@@ -5,21 +5,26 @@ use super::dead_letters::DeadLetters;
 use super::mode::Mode;
 use super::outstanding::{Row, State, Wait};
 use super::policy::RetryPolicy;
-use super::redrive::Redrive;
+use super::redrive::Selection;
 use super::{Dispatcher, TopicView};
 use crate::context::Context;
 use crate::{TopicEffect, TopicSettings};
+use hulse_dead_letter::key_hashes;
 use hulse_events::dead_letter::COPY_UUID_PREFIX;
 use hulse_events::{
     DeadLetterError, DeadLetterRequest, DeadLetterResponse, LogError, LogRequest, StoredEntry,
 };
-use hulse_model::{Instant, Position, TopicName};
+use hulse_model::{AckSet, Position, TopicName};
 
 /// Maximum number of requests in flight per subscription.
 const IN_FLIGHT_MAX: usize = 64;
 
+/// A redrive with a rate sends in this many steps a second.
+const STEPS_PER_SECOND: u32 = 20;
+
 const QUEUED: State = State::Waiting(Wait::DeadLetter);
 const COPIED: State = State::Waiting(Wait::Copy);
+const HELD: State = State::Waiting(Wait::NextCopy);
 
 impl Dispatcher {
     pub(super) fn policy(&self) -> Option<&RetryPolicy> {
@@ -34,34 +39,12 @@ impl Dispatcher {
         is_over_limit && self.mode.is_shared() && !self.cursor.is_held(position)
     }
 
-    /// Whether a policy depends on redelivery counts, which would be lost if the topic were
-    /// unloaded before the next consumer connects.
-    pub fn has_redelivery_counts(&self) -> bool {
-        self.policy().is_some_and(|policy| !policy.is_empty())
-            && self.outstanding.iter().any(|(_, row)| row.redeliveries > 0)
-    }
-
-    /// Applies changed subscription properties. All backoffs end, and dead letters are judged again.
-    pub fn reload_retry_policy(&mut self, settings: &TopicSettings) {
-        let policy = RetryPolicy::from_cursor(self.cursor.get());
-        let dead_letters = self.dead_letters.get_or_insert_default();
-        if dead_letters.set_policy(policy)
-            && let Some((copied, _)) = dead_letters.copy()
-        {
-            self.set_state(copied, QUEUED, settings);
-        }
-        self.end_backoffs(Instant(u64::MAX), settings);
-        for position in self.outstanding.positions(|row| row.state == QUEUED) {
-            self.copy_again(position, settings);
-        }
-    }
-
     /// Queues a message whose copy was not stored, or gives it back if the policy has changed.
-    fn copy_again(&mut self, position: Position, settings: &TopicSettings) {
+    pub(super) fn copy_again(&mut self, position: Position, settings: &TopicSettings) {
         if let Some(row) = self
             .outstanding
             .get(position)
-            .filter(|row| [QUEUED, COPIED].contains(&row.state))
+            .filter(|row| row.state.is_leaving())
         {
             let stays = matches!(self.mode, Mode::Redrive(_)) || self.is_exhausted(position, &row);
             self.set_state(
@@ -72,18 +55,11 @@ impl Dispatcher {
         }
     }
 
-    /// Starts or extends the return of the dead letters in this cursor's topic. A new one counts from 0.
-    pub fn redrive(&mut self, redrive: Redrive, role: Option<String>, settings: &TopicSettings) {
-        redrive.store(role, self.cursor.get_mut());
-        if matches!(&self.mode, Mode::Redrive(old) if self.cursor().mark_delete() >= old.until) {
-            self.totals.dead_letters = 0;
+    /// Gives the messages that were unfit for the target, and those that waited for them, another turn.
+    pub(super) fn queue_unfit_again(&mut self, settings: &TopicSettings) {
+        for position in self.outstanding.positions(|row| row.state == HELD) {
+            self.copy_again(position, settings);
         }
-        self.mode = Mode::Redrive(Box::new(redrive));
-        self.reload_retry_policy(settings);
-    }
-
-    pub fn is_redrive(&self) -> bool {
-        matches!(self.mode, Mode::Redrive(_))
     }
 
     /// Why the last copy failed, until one succeeds.
@@ -93,7 +69,7 @@ impl Dispatcher {
 
     pub(super) fn dead_letter_topic(&self, topic: &TopicName) -> Result<TopicName, String> {
         match (&self.mode, self.policy()) {
-            (Mode::Redrive(redrive), _) => Ok(redrive.topic.clone()),
+            (Mode::Redrive(redrive), _) => Ok(redrive.addressee.topic.clone()),
             (_, Some(policy)) => policy.target(topic, &self.name),
             (_, None) => RetryPolicy::default().target(topic, &self.name),
         }
@@ -157,17 +133,20 @@ impl Dispatcher {
             return Vec::from_iter(rest.iter().copied().take(room));
         }
         let mut chosen = Vec::new();
-        // A redrive keeps the order, even if a message is refused.
-        let after = if matches!(self.mode, Mode::Redrive(_)) {
-            Position::EARLIEST
-        } else {
-            dead_letters.last_taken()
-        };
         let mut chunked = None;
-        for (position, row) in self.outstanding.dead_letters(after) {
-            if in_flight + chosen.len() >= window(&row) {
+        let mut messages = 0;
+        let messages_max = match &self.mode {
+            Mode::Redrive(redrive) => redrive
+                .rate
+                .map(|rate| rate.get().div_ceil(STEPS_PER_SECOND)),
+            _ => None,
+        };
+        for (position, row) in self.outstanding.next_dead_letters() {
+            let is_enough = messages_max.is_some_and(|max| messages >= max);
+            if is_enough || in_flight + chosen.len() >= window(&row) {
                 break;
             }
+            messages = row.messages.saturating_add(messages);
             if view.message(position).is_some() {
                 chunked = Some(position);
                 break;
@@ -202,66 +181,96 @@ impl Dispatcher {
     ) {
         let copy = self.dead_letters.as_deref().and_then(DeadLetters::copy);
         for position in positions {
-            let copied = copy.map_or(position, |(message, _)| message);
-            let entry = result
-                .as_ref()
-                .map_err(ToString::to_string)
-                .and_then(|entries| {
-                    let found = entries.iter().find(|entry| entry.position == position);
-                    found
-                        .cloned()
-                        .ok_or_else(|| format!("entry {position} is damaged"))
-                });
-            match entry.and_then(|entry| Ok((entry, self.dead_letter_topic(view.topic)?))) {
-                _ if self.outstanding.state(copied) != Some(COPIED) => {}
-                Ok(_) if ctx.in_flight.dead_letters_until.is_some() => {
-                    self.on_copy_failed(copied, None, view, ctx)
+            let message = copy.map_or(position, |(message, _)| message);
+            if self.outstanding.state(message) != Some(COPIED) {
+                continue;
+            }
+            let dead_letters = self.dead_letters.as_deref();
+            if dead_letters.is_some_and(DeadLetters::is_restarting) && result.is_ok() {
+                self.cancel_copy(ctx);
+                self.copy_again(message, view.settings);
+                continue;
+            }
+            let entry = entry_at(position, &result);
+            let target = self.dead_letter_topic(view.topic);
+            match (entry, target) {
+                _ if ctx.in_flight.dead_letters_until.is_some() => {
+                    self.on_copy_failed(message, DeadLetterError::Busy, view, ctx);
                 }
-                Ok((entry, target)) => {
-                    self.send_dead_letter(entry, target, copy.is_some(), view, ctx)
-                }
-                Err(reason) => {
-                    self.cancel_copy(ctx);
-                    self.on_copy_failed(copied, Some(reason), view, ctx);
+                (Ok(entry), Ok(target)) => self.send_dead_letter(message, entry, target, view, ctx),
+                (Err(error), _) => self.on_copy_failed(message, error, view, ctx),
+                (_, Err(reason)) => {
+                    self.on_copy_failed(message, DeadLetterError::Rejected(reason), view, ctx);
                 }
             }
         }
     }
 
+    /// Sends `entry`, which is `message` or one of its chunks.
     fn send_dead_letter(
         &mut self,
+        message: Position,
         entry: StoredEntry,
         target: TopicName,
-        is_chunk: bool,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
-        let Some(dead_letters) = &mut self.dead_letters else {
+        let position = entry.position;
+        let is_last = position == message;
+        let (mut remaining, mut later) = (self.cursor.remaining(position), None);
+        let mut subscription = self.name.to_string();
+        let mut rate = None;
+        if let Mode::Redrive(redrive) = &self.mode {
+            subscription.clone_from(&redrive.addressee.subscription);
+            // A chunked message was selected by its last chunk, and counts there.
+            if is_last {
+                rate = redrive.rate;
+            }
+            if view.message(position).is_none() {
+                match redrive.select(&entry, remaining.as_ref(), view.topic) {
+                    Selection::Returned {
+                        messages,
+                        later: rest,
+                    } => (remaining, later) = (messages, rest),
+                    selection => return self.pass_in_redrive(position, &selection, view, ctx),
+                }
+            }
+        }
+        let is_redrive = self.is_redrive();
+        let (Some(dead_letters), Some(row)) =
+            (&mut self.dead_letters, self.outstanding.get(message))
+        else {
             return;
         };
-        let (op_id, position) = (ctx.next_op_id(), entry.position);
-        let is_last = !is_chunk
-            || view
-                .message(position)
-                .is_none_or(|message| message.last() == position);
-        let (subscription, is_redrive) = match &self.mode {
-            Mode::Redrive(redrive) => (redrive.subscription.clone(), true),
-            _ => (self.name.to_string(), false),
+        if dead_letters.holds_back(|| key_hashes(&entry.body, remaining.as_ref())) {
+            self.cancel_copy(ctx);
+            return self.set_state(message, HELD, view.settings);
+        }
+        if let Some(rate) = rate {
+            let selected = remaining
+                .as_ref()
+                .map(|set| set.count_within(row.batch_size));
+            dead_letters.pace(selected.unwrap_or(row.messages), rate, ctx.now.instant);
+        }
+        let op_id = ctx.next_op_id();
+        let request = DeadLetterRequest {
+            op_id,
+            target,
+            subscription,
+            is_redrive,
+            initial_subscription: dead_letters.policy().initial_subscription.clone(),
+            role: dead_letters.policy().role.clone(),
+            remaining,
+            follows: dead_letters.has_unanswered(),
+            attempts: row.redeliveries,
+            last_consumer: (dead_letters.failures().last_consumer(message)).map(str::to_owned),
+            message_size_max: view.settings.broker_message_size_max,
+            chunk: dead_letters.send(op_id, position, is_last, later),
+            entry,
         };
         ctx.in_flight.dead_letters.insert(op_id, self.name.clone());
-        ctx.effects.push(TopicEffect::DeadLetterRequest(Box::new(
-            DeadLetterRequest {
-                op_id,
-                target,
-                subscription,
-                is_redrive,
-                initial_subscription: dead_letters.policy().initial_subscription.clone(),
-                role: dead_letters.policy().role.clone(),
-                remaining: self.cursor.remaining(position),
-                chunk: dead_letters.send(op_id, position, is_last),
-                entry,
-            },
-        )));
+        ctx.effects
+            .push(TopicEffect::DeadLetterRequest(Box::new(request)));
     }
 
     pub fn on_dead_letter_response(
@@ -273,23 +282,35 @@ impl Dispatcher {
         let Some(dead_letters) = &mut self.dead_letters else {
             return;
         };
+        let Some(sent) = dead_letters.on_response(response.op_id) else {
+            return;
+        };
+        let position = sent.message;
         // A seek or another kind of consumer has taken the message back.
-        let sent = dead_letters.on_response(response.op_id);
-        let Some((position, is_last)) =
-            sent.filter(|(position, _)| self.outstanding.state(*position) == Some(COPIED))
-        else {
+        let row = self.outstanding.get(position);
+        let Some(row) = row.filter(|row| row.state == COPIED) else {
             return;
         };
         match response.result {
-            Ok(_) if !is_last => {}
+            Ok(_) if !sent.is_last => {}
             Ok(messages) => {
                 dead_letters.on_success();
                 self.totals.dead_letters += u64::from(messages);
-                self.discard(position, view, ctx);
+                self.discard_all_but(position, sent.later, view, ctx);
+                // A redrive looks at the rest again, and ends there unless it has been extended.
+                self.copy_again(position, view.settings);
             }
-            Err(DeadLetterError::Busy) => self.on_copy_failed(position, None, view, ctx),
-            Err(DeadLetterError::Rejected(reason)) => {
-                self.on_copy_failed(position, Some(reason), view, ctx)
+            Err(error) => {
+                // The next attempt must not repeat the messages of a batch that are stored.
+                if !response.stored.is_empty() {
+                    let mut left = AckSet::full(row.batch_size);
+                    for index in &response.stored {
+                        left.clear(*index);
+                    }
+                    self.totals.dead_letters += response.stored.len() as u64;
+                    self.discard_all_but(position, Some(left), view, ctx);
+                }
+                self.on_copy_failed(position, error, view, ctx);
             }
         }
     }
@@ -297,49 +318,61 @@ impl Dispatcher {
     fn on_copy_failed(
         &mut self,
         position: Position,
-        reason: Option<String>,
+        error: DeadLetterError,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
+        self.cancel_copy(ctx);
         self.copy_again(position, view.settings);
-        if let Some(dead_letters) = &mut self.dead_letters
-            && dead_letters.on_failure(reason, ctx.now.instant)
-        {
+        let (is_redrive, now) = (self.is_redrive(), ctx.now.instant);
+        let Some(dead_letters) = &mut self.dead_letters else {
+            return;
+        };
+        let (should_report, followers) = match error {
+            DeadLetterError::Busy => return dead_letters.on_busy(now),
+            // A redrive keeps the order of all its messages.
+            DeadLetterError::Unfit { reason, keys } if !is_redrive => {
+                let should_report = dead_letters.on_unfit(reason, keys, now);
+                if self.outstanding.state(position) == Some(QUEUED) {
+                    self.set_state(position, HELD, view.settings);
+                }
+                (should_report, "later messages of its key")
+            }
+            DeadLetterError::Unfit { reason, .. } | DeadLetterError::Rejected(reason) => {
+                (dead_letters.on_rejected(reason, now), "later messages")
+            }
+        };
+        if should_report {
             let what = match self.mode {
                 Mode::Redrive(_) => "cannot be returned to its subscription",
                 _ => "reached the delivery limit but cannot be moved to the dead-letter topic",
             };
             let (name, reason) = (&self.name, self.copy_error().unwrap_or_default());
             ctx.report(format!(
-                "{}: subscription '{name}': {position} {what}: {reason}; it and later messages stay in the backlog and will be retried",
+                "{}: subscription '{name}': {position} {what}: {reason}; it and {followers} stay in the backlog and will be retried",
                 view.topic
             ));
         }
     }
+}
 
-    /// Exclusive and Failover consumers redeliver everything at once, and their deliveries are not
-    /// counted.
-    pub fn inactive_policy_warning(&self) -> Option<String> {
-        self.policy().filter(|policy| {
-            !policy.is_empty() && self.is_single_active() && !self.consumers.is_empty()
-        })?;
-        Some(format!(
-            "the properties hulse.dead-letter.* and hulse.redelivery.* have no effect while the \
-             consumers are {}: deliveries are counted only for Shared and Key_Shared",
-            self.kind()?.name()
-        ))
-    }
-
-    /// Reports the warning once per policy.
-    pub fn report_inactive_policy(&mut self, ctx: &mut Context<'_>) {
-        if let Some(text) = self.inactive_policy_warning()
-            && let Some(dead_letters) = &mut self.dead_letters
-            && dead_letters.should_warn()
-        {
-            ctx.report(format!(
-                "{}: subscription '{}': {text}",
-                ctx.config.name, self.name
-            ));
+/// The entry that a read has found at a position. A damaged one must not hold up the others.
+fn entry_at(
+    position: Position,
+    result: &Result<Vec<StoredEntry>, LogError>,
+) -> Result<StoredEntry, DeadLetterError> {
+    let damaged = |reason: String| DeadLetterError::Unfit {
+        reason,
+        keys: Vec::new(),
+    };
+    match result {
+        Ok(entries) => {
+            let found = entries.iter().find(|entry| entry.position == position);
+            found
+                .cloned()
+                .ok_or_else(|| damaged(format!("entry {position} is damaged")))
         }
+        Err(error @ LogError::Damaged(_)) => Err(damaged(error.to_string())),
+        Err(error) => Err(DeadLetterError::Rejected(error.to_string())),
     }
 }

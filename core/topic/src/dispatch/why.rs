@@ -160,7 +160,7 @@ impl Dispatcher {
             State::Waiting(Wait::Backoff(until)) => Reason::Backoff {
                 left: until.since(now.instant),
             },
-            State::Waiting(Wait::Copy | Wait::DeadLetter) if self.is_redrive() => {
+            State::Waiting(Wait::Copy | Wait::DeadLetter | Wait::NextCopy) if self.is_redrive() => {
                 Reason::Returning {
                     error: self.copy_error().map(str::to_owned),
                 }
@@ -170,9 +170,9 @@ impl Dispatcher {
                     .dead_letter_topic(view.topic)
                     .map_or_else(|error| error, |to| to.to_string()),
             },
-            State::Waiting(Wait::DeadLetter) => match self
+            State::Waiting(wait @ (Wait::DeadLetter | Wait::NextCopy)) => match self
                 .copy_error()
-                .zip(self.dead_letters.as_ref()?.retry_at())
+                .zip(self.dead_letters.as_ref()?.next_attempt(wait))
             {
                 Some((cause, at)) => Reason::DeadLetterFailed {
                     cause: cause.to_owned(),
@@ -210,7 +210,7 @@ impl Dispatcher {
         }
         match &self.mode {
             _ if self.is_paused => Some(Reason::Paused),
-            Mode::Redrive(redrive) => (position > redrive.until).then_some(Reason::AfterRedrive),
+            Mode::Redrive(redrive) => (!redrive.covers(position)).then_some(Reason::AfterRedrive),
             _ if self.consumers.is_empty() => Some(Reason::NoConsumer),
             _ if self.is_closing() => Some(Reason::Finishing),
             Mode::SingleActive(active) => Some(Reason::FailoverDelay {
@@ -499,6 +499,8 @@ fn unavailability(consumer: &Consumer, now: Now) -> Option<Unavailability> {
         Unavailability::Blocked {
             unacked: consumer.unacked,
         }
+    } else if is_limited && consumer.has_suspect {
+        Unavailability::HasSuspect
     } else if is_limited && consumer.permits <= 0 {
         Unavailability::NoPermits {
             permits: consumer.permits,

@@ -134,13 +134,9 @@ impl LoadedTopic {
             } => self
                 .subscriptions
                 .control(&self.ledgers, caller, &subscription, control, ctx),
-            AdminOp::Redrive(request) => {
-                let start = self
-                    .backlog(ctx.config)
-                    .backlog_start()
-                    .unwrap_or(self.ledgers.entry_ranges().start());
-                self.subscriptions
-                    .redrive(&self.ledgers, caller, request, start, ctx)
+            AdminOp::Redrive(request) => self.redrive_all(caller, request, ctx),
+            AdminOp::DeadLetters(request, action) => {
+                self.act_on_dead_letters(caller, request, action, ctx)
             }
             AdminOp::Expire {
                 subscription,

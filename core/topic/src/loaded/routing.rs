@@ -240,8 +240,8 @@ impl LoadedTopic {
         }
     }
 
-    /// Hides aborted entries from the reads of dispatch, compaction and the last message id, and
-    /// abandoned ones from compaction.
+    /// Hides aborted entries from the reads of dispatch, compaction, the last message id and the
+    /// index of dead letters, and abandoned ones from compaction.
     fn mask_aborted(&self, reply: &mut LogReply, ctx: &Context<'_>) {
         let chunks = self.ledgers.chunks();
         let abandoned = chunks.filter(|_| self.compaction.awaits(reply));
@@ -256,7 +256,7 @@ impl LoadedTopic {
         if let Some(buffer) = self.ledgers.buffer()
             && matches!(
                 ctx.in_flight.pending_ops.get(op_id),
-                None | Some(PendingOp::LastMessageId)
+                None | Some(PendingOp::LastMessageId | PendingOp::DeadLetterScan(_))
             )
         {
             buffer.mask_aborted(entries, self.ledgers.entry_ranges());
@@ -288,7 +288,10 @@ impl LoadedTopic {
             Some(PendingOp::LastMessageId) => {
                 self.on_last_message_read(op_id, result.map(SearchRead::Entries), ctx)
             }
-            Some(PendingOp::Markers(..)) if !is_open => {}
+            Some(PendingOp::Markers(..) | PendingOp::DeadLetterScan(_)) if !is_open => {}
+            Some(PendingOp::DeadLetterScan(from)) => {
+                self.on_dead_letters_scanned(from, result, ctx)
+            }
             Some(PendingOp::Markers(name, from)) => {
                 self.subscriptions
                     .on_markers_read(&self.ledgers, &name, from, result, ctx)

@@ -34,6 +34,7 @@ impl LoadedTopic {
             && ctx.admissions.is_empty()
             && ctx.in_flight.pending_ops.is_empty()
             && ctx.in_flight.dead_letters.is_empty()
+            && self.backlog.dead_letter_scan_deadline().is_none()
             && !crate::offload::is_busy(ctx.shared)
             && !self.publisher.has_pending_appends()
             && !self.publisher.deduplication().is_recovering()
@@ -72,12 +73,10 @@ impl LoadedTopic {
         ])
     }
 
-    /// Whether unloading would lose redelivery counts or, while few topics are loaded, seal a
-    /// partly filled ledger that must be retained.
+    /// Whether unloading would interrupt a redrive or, while few topics are loaded, seal a partly
+    /// filled ledger that must be retained.
     pub(crate) fn is_unload_costly(&self, config: &TopicConfig, few_topics_loaded: bool) -> bool {
-        let mut subscriptions = self.subscriptions.iter();
-        subscriptions.any(|subscription| subscription.dispatcher().has_redelivery_counts())
-            || self.subscriptions.is_redriving(&self.ledgers)
+        self.subscriptions.is_redriving(&self.ledgers)
             || few_topics_loaded
                 && self
                     .backlog(config)
@@ -177,6 +176,7 @@ impl LoadedTopic {
             caller.respond(Ok(AdminResult::Done), ctx);
         }
         self.termination.fail_all(reason, ctx);
+        retained.save_dead_letters(&self.inspector(ctx.config));
         retained.save_subscriptions(&self.inspector(ctx.config), &mut ctx.shared.totals);
     }
 }

@@ -10,7 +10,7 @@ use crate::dispatch::PLACEHOLDER_POSITION;
 use bytes::Bytes;
 use hulse_chunks::{Chunk, ChunkIndex, Verdict};
 use hulse_events::transactions::{TxnId, TxnUse};
-use hulse_events::{BrokerError, LogError, LogRequest, Publish, SessionEvent};
+use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, Publish, SessionEvent};
 use hulse_model::{Instant, Position};
 use hulse_transactions::Buffer;
 use std::sync::Arc;
@@ -129,10 +129,11 @@ impl Publisher {
             Ok(DuplicateStatus::Duplicate) => append.skipped = Some(SkipReason::Duplicate),
             Err(error) => {
                 append.skipped = Some(SkipReason::Rejected(Box::new(error)));
-                if let Some(producer) = self.producers.get_mut(client_key)
-                    && let Some(relay) = &mut producer.relay
-                {
-                    relay.on_rejected();
+                if let Some(producer) = self.producers.get_mut(client_key) {
+                    producer.is_stopped = producer.carries_dead_letters;
+                    if let Some(relay) = &mut producer.relay {
+                        relay.on_rejected();
+                    }
                 }
             }
         }
@@ -266,6 +267,10 @@ impl Publisher {
             return error.map_or(Ok(DuplicateStatus::New(None)), Err);
         };
         producer.pending += 1;
+        if producer.is_stopped {
+            let text = "An earlier dead letter of this producer was refused";
+            return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
+        }
         let relayed = match &producer.replicator {
             Some(replicator) => replicator.parse(entry),
             None if producer.relay.is_some() => ReplicatedEntry::parse(entry),

@@ -22,6 +22,10 @@ pub(super) struct Producer {
     pub epoch: u64,
     pub access_mode: AccessMode,
     pub has_sent: bool,
+    /// It is a broker's, and sends dead letters whose order must hold.
+    pub carries_dead_letters: bool,
+    /// One of those has been refused, and no later one may overtake it.
+    pub is_stopped: bool,
     /// Number of publishes without a response.
     pub pending: u64,
     /// Those of them that wait for a transaction coordinator.
@@ -71,6 +75,8 @@ impl Producer {
             epoch: add.epoch,
             access_mode: add.access_mode,
             has_sent: false,
+            carries_dead_letters: add.carries_dead_letters,
+            is_stopped: false,
             pending: 0,
             held: VecDeque::new(),
             latest_in_transactions: LatestSends::new(add.may_double_a_send),

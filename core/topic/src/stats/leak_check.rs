@@ -21,6 +21,7 @@ impl Inspector<'_> {
             ("subscription reads", in_flight.reads.len()),
             ("pending internal operations", in_flight.pending_ops.len()),
             ("dead letters in flight", in_flight.dead_letters.len()),
+            ("reports of admin requests", in_flight.reports.len()),
             (
                 "pending appends",
                 self.publisher.pending_append_count() + self.publisher.pending_bytes() as usize,

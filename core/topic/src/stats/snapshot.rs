@@ -8,6 +8,7 @@ use crate::admission_queue::AdmissionQueue;
 use crate::compaction::stats::CompactionStats;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
+use hulse_events::dead_letter::WaitingDeadLetters;
 use hulse_events::offload::OffloadStats;
 use hulse_events::replication::remote_of_cursor;
 use hulse_events::transaction_reports::{BufferStats, CoordinatorStats};
@@ -55,6 +56,8 @@ pub struct TopicStats {
     pub storage: StorageStats,
     /// The backlog and its quota.
     pub backlog: BacklogStats,
+    /// On a dead-letter topic, those that wait, by where they came from.
+    pub dead_letters: Vec<WaitingDeadLetters>,
     /// Set once the topic is compacted.
     pub compaction: Option<Box<CompactionStats>>,
     /// Set once the topic has replicated subscriptions.
@@ -366,6 +369,10 @@ impl Inspector<'_> {
                 .map(|(storage, now)| storage.last_complete(now.instant))
                 .unwrap_or_default(),
             backlog: self.backlog_stats(shared, retained),
+            dead_letters: match self.backlog.waiting_dead_letters() {
+                Some(waiting) => waiting.stats(),
+                None => retained.dead_letters().to_vec(),
+            },
             compaction: shared.compaction.clone(),
             snapshots: shared.snapshots.as_ref().map(|it| Box::new(it.stats())),
             transactions: self.ledgers.buffer().map(|it| Box::new(it.stats())),

@@ -13,6 +13,7 @@ use crate::dispatch::filtering::FilterTotals;
 use crate::dispatch::stats::SubscriptionTotals;
 use crate::subscription::Subscriptions;
 use crate::subscription::state::Subscription;
+use hulse_events::dead_letter::WaitingDeadLetters;
 use hulse_events::offload::OffloadStats;
 use hulse_model::{Instant, Position};
 use hulse_replicated_subscriptions::{SnapshotController, SnapshotStats};
@@ -30,6 +31,7 @@ pub struct UnloadedStats {
     bytes_stored: u64,
     inactivity: Option<Inactivity>,
     subscriptions: Option<Box<UnloadedSubscriptions>>,
+    dead_letters: Box<[WaitingDeadLetters]>,
 }
 
 /// A period in which the inactive topic policy has applied.
@@ -92,9 +94,22 @@ pub(crate) struct RetainedStats {
     inactivity: Option<Inactivity>,
     /// `None` once the subscriptions are restored.
     subscriptions: Option<Box<UnloadedSubscriptions>>,
+    /// They stand in until the topic has read its dead letters again.
+    dead_letters: Box<[WaitingDeadLetters]>,
 }
 
 impl RetainedStats {
+    pub(crate) fn dead_letters(&self) -> &[WaitingDeadLetters] {
+        &self.dead_letters
+    }
+
+    /// Call before the index of dead letters is dropped.
+    pub(crate) fn save_dead_letters(&mut self, topic: &Inspector<'_>) {
+        if let Some(waiting) = topic.backlog.waiting_dead_letters() {
+            self.dead_letters = waiting.stats().into();
+        }
+    }
+
     pub(crate) fn subscriptions(&self) -> Option<&UnloadedSubscriptions> {
         self.subscriptions.as_deref()
     }
@@ -137,6 +152,7 @@ impl RetainedStats {
             bytes_stored: self.bytes_stored,
             inactivity: self.inactivity,
             subscriptions: self.subscriptions.take(),
+            dead_letters: std::mem::take(&mut self.dead_letters),
         };
         let has_data = unloaded_stats.totals != TopicTotals::default()
             || unloaded_stats.evictions != (0, 0)
@@ -169,6 +185,7 @@ impl RetainedStats {
         self.bytes_stored = unloaded_stats.bytes_stored;
         self.inactivity = unloaded_stats.inactivity;
         self.subscriptions = unloaded_stats.subscriptions;
+        self.dead_letters = unloaded_stats.dead_letters;
     }
 
     /// Saves the subscriptions' statistics before they are dropped. If there are none, the earlier
@@ -260,6 +277,7 @@ impl UnloadedStats {
             publishes_throttled: totals.publishes_throttled,
             bytes_stored: self.bytes_stored,
             offload: self.offload.clone(),
+            dead_letters: self.dead_letters.to_vec(),
             compaction: self.compaction.clone(),
             snapshots: self.snapshots.clone(),
             backlog: BacklogStats {

@@ -10,6 +10,7 @@ pub(crate) mod reason;
 
 use super::Inspector;
 use crate::context::Context;
+use crate::dispatch::PolicyWarning;
 use crate::subscription::state::Subscription;
 use hulse_events::{AdminResult, CursorRole, Explanation};
 use hulse_model::{Now, Position};
@@ -199,19 +200,19 @@ impl Inspector<'_> {
         })
     }
 
-    /// Reports a retry policy that has no effect for the subscription type.
-    fn why_policy_inactive(&self, subscription: &str) -> Option<Explanation> {
-        let text = self
-            .subscriptions
-            .get(subscription)?
-            .dispatcher()
-            .inactive_policy_warning()?;
-        Some(Explanation {
+    /// Reports properties that have no effect.
+    fn why_policy_inactive(&self, subscription: &str) -> Vec<Explanation> {
+        let Some(found) = self.subscriptions.get(subscription) else {
+            return Vec::new();
+        };
+        let warnings = found.dispatcher().policy_warnings().into_iter();
+        let explain = |warning: PolicyWarning| Explanation {
             about: format!("subscription '{subscription}'"),
             position: None,
-            reason: "policy-idle".to_owned(),
-            text,
-        })
+            reason: warning.code.to_owned(),
+            text: warning.text,
+        };
+        warnings.map(explain).collect()
     }
 
     /// Finds an unacknowledged entry with no known reason. Must return `None` for a quiescent

@@ -13,6 +13,7 @@ use crate::dispatch::{Cut, TopicView};
 use crate::ledgers::Ledgers;
 use crate::ledgers::time_search::{Step, TimeSearch};
 use hulse_cursor::{AckError, Cursor};
+use hulse_events::dead_letter::DeadLetterReport;
 use hulse_events::{
     AdminOp, AdminResult, Control, CursorProperty, CursorRole, ErrorCode, Expiry, LogError,
     SeekTarget, StoredEntry,
@@ -244,6 +245,19 @@ impl Subscriptions {
         ctx: &mut Context<'_>,
         change: impl FnOnce(&mut Subscription, &TopicView<'_>) -> Result<(), E>,
     ) {
+        self.update_and_report(ledgers, caller, None, name, ctx, change);
+    }
+
+    /// Like [`Self::update_subscription`], with this response instead of `Done`.
+    pub(super) fn update_and_report<E: ToString>(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        report: Option<Box<DeadLetterReport>>,
+        name: &str,
+        ctx: &mut Context<'_>,
+        change: impl FnOnce(&mut Subscription, &TopicView<'_>) -> Result<(), E>,
+    ) {
         let max = ctx.config.settings.ack_waiters_max;
         self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
             if subscription.is_halted() {
@@ -256,6 +270,10 @@ impl Subscriptions {
                         client_key: caller.client_key,
                         request_id: caller.request_id,
                     };
+                    if let Some(report) = report {
+                        let key = (caller.client_key.0, caller.request_id);
+                        ctx.in_flight.reports.insert(key, report);
+                    }
                     subscription.persistence.add_waiter(waiter, max, ctx);
                 }
                 Err(error) => caller.reject(ErrorCode::NotAllowedError, error.to_string(), ctx),
@@ -360,18 +378,21 @@ impl Subscriptions {
         if let Err(text) = check_properties(&ctx.config.name, name, &properties) {
             return caller.reject(ErrorCode::NotAllowedError, text, ctx);
         }
+        let now = ctx.now;
         self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
             if subscription.role() == CursorRole::Redrive {
                 return Err(format!("Subscription {name} belongs to the broker"));
             }
             subscription.dispatcher.replace_properties(properties);
-            subscription.dispatcher.reload_retry_policy(view.settings);
+            subscription
+                .dispatcher
+                .reload_retry_policy(view.settings, now);
             // The caller has already validated the filter.
             let _ = subscription.dispatcher.load_filter();
             Ok(())
         });
         self.with_subscription(ledgers, name, ctx, |subscription, _, ctx| {
-            subscription.dispatcher.report_inactive_policy(ctx);
+            subscription.dispatcher.report_policy_warnings(ctx);
         });
     }
 

@@ -126,10 +126,9 @@ impl Subscriptions {
             return;
         };
         self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
-            let now = ctx.now.instant;
             subscription
                 .dispatcher
-                .redeliver(client_key, positions, epoch, view, now)
+                .redeliver(client_key, positions, epoch, view, ctx.now)
         });
     }
 
@@ -181,7 +180,7 @@ impl Subscriptions {
             if let Some(subscription) = name.and_then(|name| self.by_name.get_mut(name)) {
                 subscription
                     .dispatcher
-                    .on_connection_lost(*client_key, &view, ctx.now.instant);
+                    .on_connection_lost(*client_key, &view, ctx.now);
             }
         }
         client_keys

@@ -2,10 +2,10 @@
 //! next record.
 
 use super::state::Subscription;
-use crate::context::{ClientKey, Context, broker_error};
+use crate::context::{Caller, ClientKey, Context, NO_CONSUMER, broker_error};
 use crate::dispatch::TopicView;
 use hulse_events::log::CursorRecord;
-use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent};
+use hulse_events::{AdminResult, ErrorCode, LogError, LogRequest, SessionEvent};
 use hulse_model::{Backoff, Instant, Position, RequestId};
 use std::time::Duration;
 
@@ -72,6 +72,13 @@ pub(crate) struct AckWaiter {
 impl AckWaiter {
     fn respond(self, error: Option<hulse_events::BrokerError>, ctx: &mut Context<'_>) {
         let (session, consumer_id) = self.client_key;
+        if consumer_id == NO_CONSUMER
+            && let Some(report) = ctx.in_flight.reports.remove(&(session, self.request_id))
+            && error.is_none()
+        {
+            let caller = Caller::admin(session, self.request_id);
+            return caller.respond(Ok(AdminResult::DeadLetters(report)), ctx);
+        }
         ctx.send_event(
             session,
             SessionEvent::AckDone {

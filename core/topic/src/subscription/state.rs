@@ -212,6 +212,10 @@ impl Subscription {
         if self.dispatcher.take_new_baseline() {
             self.save_before_delivery(ctx.now.instant);
         }
+        // A message that crashes the broker too must still reach its delivery limit.
+        if self.dispatcher.take_new_failure_count() {
+            self.save_before_delivery(ctx.now.instant);
+        }
         if self.is_dispatching() && !self.is_delivery_waiting() {
             self.dispatcher.dispatch(view, ctx);
             if !self.persistence.is_flushing() {

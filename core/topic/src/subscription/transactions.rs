@@ -73,7 +73,7 @@ impl Subscriptions {
                 (session, ack.consumer_id),
                 ack,
                 view,
-                ctx.now.instant,
+                ctx.now,
             );
         });
     }

@@ -253,6 +253,7 @@ impl Fixture {
             result: result
                 .map(|()| 1)
                 .map_err(|text| DeadLetterError::Rejected(text.to_owned())),
+            stored: Vec::new(),
         }));
         request
     }
@@ -263,6 +264,7 @@ impl Fixture {
         self.input(TopicInput::DeadLetterResponse(DeadLetterResponse {
             op_id: request.op_id,
             result: Err(DeadLetterError::Busy),
+            stored: Vec::new(),
         }));
     }
 

@@ -186,6 +186,7 @@ fn a_release_ends_a_backoff() {
 pub(super) fn redrive() -> AdminOp {
     let topic = TopicName::parse("persistent://public/default/source").unwrap();
     AdminOp::Redrive(Box::new(RedriveRequest {
+        longer_names: Vec::new(),
         topic,
         subscription: "work".to_owned(),
         role: None,

@@ -252,6 +252,7 @@ async fn redrive(
         topic,
         subscription,
         role,
+        longer_names: Vec::new(),
     }));
     broker.execute_on_partitions(&from, op).await?;
     Ok(Json(Redrive {

@@ -10,6 +10,7 @@ use hulse_connection::{Connection, ConnectionSettings};
 use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToTopic, TopicCommand};
 use hulse_model::{ProducerId, TopicName};
 use hulse_pulsar_wire::client::{ClientEvent, ClientRequest, CreateProducer, EncodedEntry};
+use hulse_pulsar_wire::proto::ServerError;
 use hulse_session::DEAD_LETTER_PRODUCER_PROPERTY;
 use hulse_shard::ShardInput;
 use std::collections::{BTreeMap, BTreeSet};
@@ -218,7 +219,20 @@ impl Forwarder {
             }
             ClientEvent::SendFailed {
                 producer_id, error, ..
-            } => self.reject(producer_id, &error.message),
+            } => {
+                let code = match error.code {
+                    Some(ServerError::NotAllowedError) => ErrorCode::NotAllowedError,
+                    Some(ServerError::MetadataError) => ErrorCode::MetadataError,
+                    _ => ErrorCode::ServiceNotReady,
+                };
+                // The producer takes it for the oldest of its entries.
+                self.reply(SessionEvent::NotStored {
+                    producer_id,
+                    sequence_id: 0,
+                    highest_sequence_id: None,
+                    error: BrokerError::new(code, error.message),
+                });
+            }
             ClientEvent::ProducerFailed { error, .. }
             | ClientEvent::ProducerBlocked { error, .. }
             | ClientEvent::ProducerRetrying { error, .. } => return Err(error.message),

@@ -90,6 +90,7 @@ impl Inspector<'_> {
 fn waits_for(waits_for: &WaitsFor) -> (&'static str, String) {
     let (reason, text) = match waits_for {
         WaitsFor::BacklogAge => ("backlog-age", "the age of the backlog is being looked up"),
+        WaitsFor::DeadLetterIndex => ("opening", "the dead letters are being counted"),
         WaitsFor::Log => ("opening", "the topic is being opened"),
         WaitsFor::Unfencing => ("fenced", "an entry could not be stored"),
         WaitsFor::WriteCheck => (

@@ -166,6 +166,8 @@ pub(crate) enum Unavailability {
         /// How long it has had no permits.
         since: Duration,
     },
+    /// It has a message that may have crashed an earlier consumer.
+    HasSuspect,
     /// It holds too many unacknowledged messages.
     Blocked { unacked: u64 },
     /// Its connection has too many unwritten bytes.
@@ -246,6 +248,7 @@ impl Unavailability {
     fn code(&self) -> &'static str {
         match self {
             Unavailability::NoPermits { .. } => "no-permits",
+            Unavailability::HasSuspect => "last-attempt",
             Unavailability::Blocked { .. } => "consumer-blocked",
             Unavailability::SlowConnection { .. } => "slow-connection",
         }
@@ -263,6 +266,9 @@ impl Display for Unavailability {
                 out,
                 "has {permits} permits after {received} messages, for {} now",
                 HumanDuration(*since)
+            ),
+            Unavailability::HasSuspect => out.write_str(
+                "gets no more until it has answered a message whose earlier consumers lost their connections (count-lost-connections)",
             ),
             Unavailability::Blocked { unacked } => write!(
                 out,
