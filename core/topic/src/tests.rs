@@ -61,6 +61,7 @@ mod subscribing;
 mod subscription_control;
 mod termination;
 mod topic_lookup;
+mod waiting_dead_letters;
 mod whole_messages;
 mod why_producers;
 mod why_subscriptions;

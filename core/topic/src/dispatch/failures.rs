@@ -82,6 +82,9 @@ impl Failures {
         let mut counts = Vec::new();
         for (position, value) in stored {
             let count = value as u32 & COUNT_MAX;
+            if self.by_message.contains_key(&position) {
+                continue;
+            }
             if count == 0 || cursor.is_acked(position) || !exists(position) {
                 cursor.set_property(&key_of(position), None);
                 continue;

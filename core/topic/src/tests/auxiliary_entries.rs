@@ -122,7 +122,7 @@ fn a_chunked_message_is_delayed_once() {
 #[test]
 fn a_redrive_lags_by_the_messages_that_it_has_yet_to_return() {
     let mut fixture = with_entries("A0 A1 m");
-    assert_done(&mut fixture, redrive());
+    redrive(&mut fixture);
     fixture.publish(900, 1, 1);
     let redrive = fixture.topic.stats().subscriptions.remove(0);
     assert_eq!((redrive.lag.messages(), redrive.backlog_entries), (2, 3));

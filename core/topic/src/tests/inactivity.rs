@@ -302,7 +302,7 @@ fn a_redrive_keeps_its_topic_only_until_it_has_finished() {
         let mut fixture = deleting(mode);
         fixture.consumer(1, 1, Shared);
         publish_and_leave(&mut fixture, 1);
-        assert_done(&mut fixture, redrive());
+        redrive(&mut fixture);
         fixture.unsubscribe(1, false);
         let name = fixture.topic.stats().subscriptions.remove(0).name;
         let pause = |is_paused| AdminOp::Control {

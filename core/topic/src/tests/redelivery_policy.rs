@@ -1,6 +1,8 @@
 //! The per-subscription redelivery policy: backoff, then dead-lettering.
 
 mod chunked_copies;
+mod lasting_failures;
+mod order;
 
 use super::fixture::{
     Fixture, at, bits, chunk_entry, code, delayed_entry, entry, keyed_entry, sized_chunk_entry,
@@ -117,9 +119,7 @@ fn lost_connection_counts_as_delivery_if_configured() {
 #[test]
 fn lost_connection_count_survives_idle_periods() {
     let lost = ("hulse.dead-letter.count-lost-connections", "true");
-    let mut fixture = Fixture::with(|settings| {
-        settings.idle_timeout_after_write = std::time::Duration::from_secs(4 * 3600);
-    });
+    let mut fixture = Fixture::new();
     fixture.subscribe(1, with_policy(Shared, &[DELIVERIES, lost]));
     fixture.publish_many(1);
     fixture.crash();
@@ -129,10 +129,8 @@ fn lost_connection_count_survives_idle_periods() {
         fixture.send(session, TopicCommand::SessionClosed);
         fixture.advance(300_000);
     }
-    assert_eq!(
-        (fixture.unload_count, fixture.dead_letter_requests.len()),
-        (0, 1)
-    );
+    assert!(fixture.unload_count > 0);
+    assert_eq!(fixture.dead_letter_requests.len(), 1);
 }
 
 #[test]

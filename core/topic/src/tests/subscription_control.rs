@@ -2,6 +2,7 @@
 
 use super::admin_ops::{assert_done, outcome, submit};
 use super::fixture::{Fixture, at, bits, chunk_entry, delayed_entry, entry, subscribe};
+use super::waiting_dead_letters::dead_letter_of;
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
 use hulse_events::dead_letter::RedriveRequest;
 use hulse_events::{
@@ -183,14 +184,18 @@ fn a_release_ends_a_backoff() {
     }
 }
 
-pub(super) fn redrive() -> AdminOp {
-    let topic = TopicName::parse("persistent://public/default/source").unwrap();
-    AdminOp::Redrive(Box::new(RedriveRequest {
-        longer_names: Vec::new(),
-        topic,
+/// Makes all stored entries dead letters of one subscription, and starts to return them.
+pub(super) fn redrive(fixture: &mut Fixture) {
+    for entry in fixture.log.entries.values_mut() {
+        *entry = dead_letter_of("work", entry);
+    }
+    let request = RedriveRequest {
+        topic: TopicName::parse("persistent://public/default/source").unwrap(),
         subscription: "work".to_owned(),
         role: None,
-    }))
+        longer_names: Vec::new(),
+    };
+    assert_done(fixture, AdminOp::Redrive(Box::new(request)));
 }
 
 /// Confirms the copies that are requested, and returns their entry ids.
@@ -223,14 +228,14 @@ fn a_redrive_returns_each_stored_dead_letter_once_and_resumes_after_a_crash() {
         at(0),
         None,
     );
-    assert_done(&mut fixture, redrive());
+    redrive(&mut fixture);
     fixture.publish(900, 1, 2);
     fixture.crash();
     assert_done(&mut fixture, AdminOp::Open);
     assert_eq!(returned(&mut fixture), [1, 2, 3]);
-    assert_done(&mut fixture, redrive());
+    redrive(&mut fixture);
     assert_eq!(returned(&mut fixture), [4]);
-    assert_done(&mut fixture, redrive());
+    redrive(&mut fixture);
     assert_eq!(returned(&mut fixture), NOTHING);
     assert_eq!(connect(&mut fixture, Shared), [1, 2, 3, 4]);
 }
@@ -249,7 +254,7 @@ fn a_redrive_leaves_out_what_all_subscriptions_have_acknowledged() {
     fixture.publish_many(4);
     fixture.ack(1, 1, &[at(1), at(2)]);
     fixture.ack(2, 1, &[at(0), at(2)]);
-    assert_done(&mut fixture, redrive());
+    redrive(&mut fixture);
     assert_eq!(returned(&mut fixture), [0, 1, 3]);
 }
 
@@ -273,12 +278,12 @@ fn discarding_the_backlog_of_a_redrive_leaves_later_dead_letters_for_the_next() 
         let mut fixture = Fixture::new();
         fixture.consumer(1, 1, Shared);
         fixture.publish_many(2);
-        assert_done(&mut fixture, redrive());
+        redrive(&mut fixture);
         (0..2).for_each(|_| drop(fixture.complete_dead_letter(Err("it is full"))));
         (2..4).for_each(|id| fixture.publish(900, 1, id));
         let cursor = fixture.topic.stats().subscriptions[0].name.clone();
         assert_done(&mut fixture, discard(cursor));
-        assert_done(&mut fixture, redrive());
+        redrive(&mut fixture);
         assert_eq!(returned(&mut fixture), [2, 3]);
     }
 }
@@ -291,7 +296,7 @@ fn a_refused_redrive_keeps_its_order_and_is_explained() {
     for (uuid, id) in [("a", 0), ("a", 1), ("b", 0), ("b", 1)] {
         fixture.publish_entry(900, 1, 0, chunk_entry(uuid, id, 2));
     }
-    assert_done(&mut fixture, redrive());
+    redrive(&mut fixture);
     (0..2).for_each(|_| drop(fixture.complete_dead_letter(Err("it is full"))));
     let name = &fixture.topic.stats().subscriptions[0].name;
     let why = fixture.topic.why(name, Some(at(0)), fixture.now()).unwrap();

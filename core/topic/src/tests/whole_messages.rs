@@ -1119,7 +1119,7 @@ fn a_redrive_returns_an_old_message_whole_or_not_at_all() {
         let mut fixture = with_old_message(rest);
         fixture.log.unreadable = [at(41)].into();
         fixture.publish_many(0);
-        assert_done(&mut fixture, redrive());
+        redrive(&mut fixture);
         let mut ids = Vec::new();
         for round in 0..6 {
             if round == 3 {

@@ -276,6 +276,10 @@ async fn dead_letters_need_the_permissions_of_the_role_that_set_the_policy() {
         (None, "u/n/b", None, false),
     ] {
         let request = DeadLetterRequest {
+            follows: false,
+            attempts: 1,
+            last_consumer: None,
+            message_size_max: 0,
             op_id: 1,
             target: TopicName::parse(target).unwrap(),
             subscription: "s".to_owned(),
