@@ -50,13 +50,3 @@ pub(crate) const FORMER_OWNER: Known = Known::exception(
     "FormerOwner",
     "A broker that has not noticed the end of its lease delivers what was acknowledged at the new owner.",
 );
-
-pub(crate) const DEAD_LETTER_LOSES_SCHEMA: Known = Known::pin(
-    "DeadLetterLosesSchema",
-    "A dead letter is stored without its schema version if its new topic refuses the schema.",
-);
-
-pub(crate) const REDRIVE_LOSES_SCHEMA: Known = Known::pin(
-    "RedriveLosesSchema",
-    "A dead letter that was stored without its schema version returns without it.",
-);

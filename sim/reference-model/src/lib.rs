@@ -14,6 +14,7 @@
 //! | `backlogs` | What a cursor may have passed, and how large a backlog can be |
 //! | `restores` | What a restore keeps, and what it can break |
 //! | `control` | What a pause, a skip, a release and a redrive must do |
+//! | `dead_letters` | That failures are not forgotten, and a dead letter returns once |
 //! | `habits` | What a client library withholds, drops or acknowledges late |
 //! | `positions` | Where the latest position, the last message id and a time lie |
 //! | `schemas` | When a message may lack its schema |
@@ -24,6 +25,7 @@ mod applications;
 mod backlogs;
 mod changes;
 mod control;
+mod dead_letters;
 mod deliveries;
 mod discards;
 mod duty;

@@ -1,7 +1,6 @@
 //! The version that a message names is the schema that it was written with.
 
 use crate::changes::Change;
-use crate::known::{DEAD_LETTER_LOSES_SCHEMA, REDRIVE_LOSES_SCHEMA};
 use crate::{Effect, Log, MessageId, Model, Scope};
 use std::time::Duration;
 
@@ -60,30 +59,11 @@ impl Model {
             .topology
             .route(message.log.site, site)
             .any(|site| self.changes_of(Scope::topic(site, log.topic)).any(deletes));
-        let known = match (fault, path) {
-            (SchemaFault::NoVersion | SchemaFault::NotFound, _) if was_deleted => return,
-            (SchemaFault::NoVersion, Path::DeadLetter) if self.has_rejected_other_schema(id) => {
-                Some(DEAD_LETTER_LOSES_SCHEMA)
-            }
-            (SchemaFault::NoVersion, Path::Redriven) if self.has_rejected_other_schema(id) => {
-                Some(REDRIVE_LOSES_SCHEMA)
-            }
-            _ => self.schema_after_restore(id, log),
-        };
+        if was_deleted && fault != SchemaFault::Other {
+            return;
+        }
+        let known = self.schema_after_restore(id, log);
         let text = format!("message {id} in site {site} ({path:?}): {fault:?}");
         self.find_stored("wrong schema", id, text, known);
-    }
-
-    /// Whether the dead-letter topic may have a schema that is incompatible with this message's.
-    fn has_rejected_other_schema(&self, id: MessageId) -> bool {
-        let schema_of = |id: MessageId| self.messages[id].content.schema;
-        let with_policy = self
-            .subscriptions
-            .iter()
-            .filter(|state| state.settings.has_dead_letters);
-        let mut all = with_policy.flat_map(|state| &state.messages);
-        self.settings.has_incompatible_schemas
-            && all
-                .any(|(other, progress)| progress.is_rejected && schema_of(*other) != schema_of(id))
     }
 }

@@ -11,8 +11,6 @@ pub struct Settings {
     pub deduplicates: bool,
     /// Whether acknowledged messages are kept for ever.
     pub retains_all: bool,
-    /// Whether a topic with the default strategy would refuse one of the schemas after another.
-    pub has_incompatible_schemas: bool,
     /// How far the clocks of two hosts can differ.
     pub clock_skew: Duration,
 }

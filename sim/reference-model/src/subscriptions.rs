@@ -1,10 +1,11 @@
 //! What subscriptions have acknowledged, and what they are still owed.
 
 use crate::changes::Change;
+use crate::dead_letters::SeenCount;
 use crate::{
     Answer, Delivery, Effect, Known, Log, MessageId, Model, Place, Position, Scope, Session,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A subscription's type, or what else keeps a position in a topic.
@@ -75,6 +76,9 @@ pub(crate) struct SubscriptionState {
     pub messages: BTreeMap<MessageId, Progress>,
     /// The sessions that have not left of their own accord.
     pub sessions: BTreeMap<Duration, Attachment>,
+    pub redelivery_counts: BTreeMap<(Log, Position), SeenCount>,
+    /// The cursor that knows what has been returned to it may have been deleted.
+    pub has_forgotten_redrives: bool,
 }
 
 /// A request has created or found a subscription.
@@ -110,6 +114,7 @@ pub(crate) struct Progress {
     /// A redrive has ended that had to return it.
     pub must_return: bool,
     pub has_returned: bool,
+    pub returned_copies: BTreeSet<(Log, Position)>,
     /// When a seek or a deletion last took an ack back.
     pub rewound_at: Duration,
     /// The cursor was seen past it while it was owed, and it had been processed.
@@ -142,6 +147,8 @@ impl Model {
             holds: Vec::new(),
             messages: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            redelivery_counts: BTreeMap::new(),
+            has_forgotten_redrives: false,
         });
         self.subscriptions.len() - 1
     }
@@ -319,14 +326,10 @@ impl Model {
         let settings = self.subscriptions[subscription].settings.clone();
         let message = &self.messages[id];
         let is_single = (message.places.iter()).all(|(log, _)| self.is_stored_once(id, *log));
-        let mut changes = self
-            .changes_of_subscription(subscription)
-            .filter(|it| it.moves_cursor());
         let may_repeat = settings.has_client_dead_letters
             || self.is_disturbed()
             || !is_single
-            || changes.next().is_some();
-        drop(changes);
+            || self.has_moved_cursor(subscription);
         let progress = self.progress(subscription, id);
         progress.dead_letters += 1;
         progress.dead_lettered.get_or_insert((now, site));
@@ -352,6 +355,7 @@ impl Model {
         }
         for subscription in 0..self.subscriptions.len() {
             self.check_exactly_once(subscription);
+            self.check_returned_once(subscription);
         }
     }
 

@@ -103,7 +103,6 @@ impl World {
             topology: plan.topology(),
             deduplicates: plan.has(Switch::Deduplication),
             retains_all: plan.retention().is_none(),
-            has_incompatible_schemas: plan.has(Switch::SchemaEvolution),
             clock_skew: plan.clock_skew(),
         });
         for site in 0..plan.sites() {

@@ -59,10 +59,16 @@ pub fn schema(world: &World, variant: usize) -> Schema {
 
 /// The properties that an application gives a message.
 pub fn properties(id: MessageId, content: &Content) -> Vec<KeyValue> {
-    vec![
+    let mut properties = vec![
         property("id", id),
         property("passes", content.passes_filter),
-    ]
+    ];
+    // The application has copied these from a message that was retried elsewhere.
+    if id.is_multiple_of(3) {
+        properties.push(property("REAL_SUBSCRIPTION", "another"));
+        properties.push(property("RECONSUMETIMES", 2));
+    }
+    properties
 }
 
 /// The one entry of a batch, or those of a message. `metadata` has what the producer adds.

@@ -288,6 +288,12 @@ impl Receiver {
             .filter(|single| batch_size.is_none() || is_unacked(&single.index))
         {
             if let Some(delivery) = self.deliver(&metadata, position, single).await {
+                if let Some((_, session)) = &self.session {
+                    let count = command.redelivery_count();
+                    self.world.model(|model| {
+                        model.see_redelivery_count(session, delivery.id, position, count)
+                    });
+                }
                 arrival.messages.push(Received {
                     delivery,
                     positions: joined.positions.clone(),
@@ -327,8 +333,15 @@ impl Receiver {
                 Path::Direct
             }
             (Some((_, session)), Some(addressee)) => {
-                self.world
-                    .model(|model| model.deliver_returned(session, id, addressee));
+                let is_same = find_property(&single.properties, MOVED_BY_CLIENT).is_some()
+                    || single.properties == entries::properties(id, &content);
+                self.world.model(|model| {
+                    model.deliver_returned(session, id, addressee);
+                    model.see_return(session, id, position);
+                });
+                if !is_same || metadata.partition_key() != content.key.to_string() {
+                    self.fail("message changed", position);
+                }
                 self.acknowledge(position);
                 Path::Redriven
             }

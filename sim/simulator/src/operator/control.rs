@@ -80,24 +80,55 @@ pub async fn release(world: &'static World, log: Log, subscription: usize) -> Op
     control(world, log, subscription, Effect::Release(position), &route).await
 }
 
-/// Waits for the end, or else calls it off.
+/// Returns all of a subscription's dead letters, often after some of them.
 pub async fn redrive(world: &'static World, log: Log, subscription: usize) -> Option<()> {
-    let (site, asked_at) = (log.site, world.model(|it| it.begin_redrive()));
+    let topic = Log {
+        partition: None,
+        ..log
+    };
     // Only the broker's own policy tells it where the dead letters are.
-    let route =
-        match world.model(|model| model.subscriptions()[subscription].has_client_dead_letters) {
-            true => format!("redrive?from={DEAD_LETTER_TOPIC}"),
-            false => "redrive".to_owned(),
-        };
-    let request = request(
-        world,
-        Log {
-            partition: None,
-            ..log
-        },
-        subscription,
-        &route,
-    );
+    let mut query = Vec::new();
+    if world.model(|model| model.subscriptions()[subscription].has_client_dead_letters) {
+        query.push(format!("from={DEAD_LETTER_TOPIC}"));
+    }
+    let asked_at = world.model(|model| model.begin_redrive());
+    if dice::one_in(2)
+        && let Some(selection) = draw_selection(world, topic, subscription).await
+    {
+        let query = [query.clone(), vec![selection]].concat();
+        run_redrive(world, topic, subscription, &query).await;
+    }
+    if dice::one_in(4) {
+        query.push("rate=100".to_owned());
+    }
+    run_redrive(world, topic, subscription, &query).await?;
+    world.model(|model| model.see_redrive(subscription, log.site, asked_at));
+    Some(())
+}
+
+/// A limit, or one of the dead letters that the broker lists.
+async fn draw_selection(world: &'static World, topic: Log, subscription: usize) -> Option<String> {
+    if dice::one_in(2) {
+        return Some(format!("limit={}", 1 + dice::below(5)));
+    }
+    let route = format!("dead-letters?from={DEAD_LETTER_TOPIC}");
+    let request = request(world, topic, subscription, &route).replacen("POST", "GET", 1);
+    let answer = call(world, topic.site, &request, Value::Null).await;
+    let listed = answer.accept(&[]).ok()?;
+    let last = listed["messages"].as_array()?.last()?;
+    Some(format!("message={}", last["messageId"].as_str()?))
+}
+
+/// Waits for the end, or else calls it off.
+async fn run_redrive(
+    world: &'static World,
+    topic: Log,
+    subscription: usize,
+    query: &[String],
+) -> Option<()> {
+    let site = topic.site;
+    let route = format!("redrive?{}", query.join("&"));
+    let request = request(world, topic, subscription, route.trim_end_matches('?'));
     let started = call(world, site, &request, Value::Null).await.accept(&[]);
     let path = format!("persistent/{DEAD_LETTER_TOPIC}");
     let name = &world.model(|it| it.subscriptions())[subscription].name;
@@ -109,9 +140,9 @@ pub async fn redrive(world: &'static World, log: Log, subscription: usize) -> Op
     };
     let has_ended = async || find().await.ok().flatten().filter(|it| it.1).ok_or(());
     if started.is_ok() && eventually(20, has_ended).await.is_ok() {
-        world.model(|it| it.see_redrive(subscription, site, asked_at));
         return Some(());
     }
+    world.model(|model| model.forget_redrives(subscription));
     let call_off = async || match find().await? {
         Some((cursor, _)) => call(
             world,

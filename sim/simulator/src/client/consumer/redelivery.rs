@@ -77,6 +77,7 @@ impl Consumer<'_> {
             .model(|model| model.content(id))
             .expect("it was sent");
         let mut properties = entries::properties(id, &content);
+        properties.retain(|pair| pair.key() != "REAL_SUBSCRIPTION");
         properties.extend([
             property("REAL_TOPIC", format!("persistent://{}", self.log.name())),
             property("REAL_SUBSCRIPTION", &self.subscription.name),

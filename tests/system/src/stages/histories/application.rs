@@ -332,8 +332,7 @@ impl Draw {
         let policy = DeadLetterOptions {
             is_by_broker,
             max_deliveries: self.pick(&[2, 3]),
-            // Python's dead letters return only from a topic with the default name.
-            has_default_name: self.chance(60) || has_python && !is_by_broker,
+            has_default_name: self.chance(60),
             redrives: self.chance(70),
         };
         let has_dead_letters = self.chance(70) && !kind.is_ordered() && failure_percent > 0;
