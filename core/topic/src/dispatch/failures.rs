@@ -22,8 +22,8 @@ const COUNT_MAX: u32 = (1 << COUNT_BITS) - 1;
 #[derive(Debug)]
 struct Failure {
     count: u32,
-    /// 0 once an operator has released the message.
-    at: WallTime,
+    /// `None` once an operator has released the message. That is stored as 0.
+    at: Option<WallTime>,
     /// Computed once, so that a clock that is set back cannot prolong the backoff.
     backoff_ends: Option<Instant>,
     /// Not stored: the last attempt is moved at once.
@@ -51,12 +51,13 @@ fn position_of(key: &str) -> Option<Position> {
 
 impl Failure {
     fn store(&self, position: Position, cursor: &mut Cursor) {
-        let value = (self.at.0 << COUNT_BITS) | u64::from(self.count.min(COUNT_MAX));
+        let at_ms = self.at.map_or(0, |at| at.0);
+        let value = (at_ms << COUNT_BITS) | u64::from(self.count.min(COUNT_MAX));
         cursor.set_property(&key_of(position), Some(value.cast_signed()));
     }
 
     fn release(&mut self, position: Position, cursor: &mut Cursor) {
-        self.at = WallTime(0);
+        self.at = None;
         self.backoff_ends = None;
         if self.is_stored {
             self.store(position, cursor);
@@ -91,7 +92,7 @@ impl Failures {
             }
             let failure = Failure {
                 count,
-                at: WallTime(value >> COUNT_BITS),
+                at: Some(WallTime(value >> COUNT_BITS)).filter(|at| at.0 > 0),
                 backoff_ends: None,
                 consumer: None,
                 is_stored: true,
@@ -116,7 +117,7 @@ impl Failures {
         let was_stored = earlier.is_some_and(|failure| failure.is_stored);
         let failure = Failure {
             count,
-            at: now,
+            at: Some(now),
             backoff_ends: None,
             consumer,
             is_stored: was_stored || self.stored_count < STORED_MAX,
@@ -155,8 +156,9 @@ impl Failures {
         now: Now,
     ) -> Option<Instant> {
         let failure = self.by_message.get_mut(&position)?;
+        let failed_at = failure.at?;
         let ends = *failure.backoff_ends.get_or_insert_with(|| {
-            let elapsed = Duration::from_millis(now.wall.0.saturating_sub(failure.at.0));
+            let elapsed = Duration::from_millis(now.wall.0.saturating_sub(failed_at.0));
             let left = policy.backoff_for(failure.count).saturating_sub(elapsed);
             now.instant.after(left)
         });

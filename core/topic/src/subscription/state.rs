@@ -253,7 +253,12 @@ impl Subscription {
         } else {
             self.deletion.as_ref().map(|_| "deleted")
         };
-        let reason = self.dispatcher.why(position, busy, view, now);
+        let reason = match self.dispatcher.why(position, busy, view, now) {
+            Reason::Unknown | Reason::Queued { .. } if self.is_delivery_waiting() => Reason::Busy {
+                operation: "stored",
+            },
+            reason => reason,
+        };
         match self.is_replicator() {
             true => self.why_not_replicated(reason),
             false => reason,

@@ -43,7 +43,9 @@ fn dead_letter_confirmed_during_close_is_acked() {
         fixture.crash();
         fixture.subscribe(2, subscribe(1, Shared));
         fixture.flow(2, 1, 10);
-        assert_eq!(fixture.take_entry_ids(2), [1], "this one was not sent");
+        let moved = fixture.complete_dead_letter(Ok(())).entry.position;
+        assert_eq!(moved, at(1), "this one was not sent");
+        assert_eq!(fixture.backlog(), 0);
     }
 }
 

@@ -262,18 +262,12 @@ fn a_crash_before_the_acknowledgement_loses_nothing() {
     fixture.crash();
     fixture.subscribe(1, subscribe(1, Shared));
     fixture.flow(1, 1, 10);
-    assert_eq!(fixture.take_entry_ids(1), [0]);
-    fixture.redeliver(1, 1, &[at(0)], None);
-    fixture.complete_dead_letter(Ok(()));
+    assert_eq!(fixture.complete_dead_letter(Ok(())).entry.position, at(0));
     fixture.advance(1000);
     fixture.crash();
     fixture.subscribe(1, subscribe(1, Shared));
     fixture.flow(1, 1, 10);
-    assert_eq!(
-        fixture.take_entry_ids(1),
-        NOTHING,
-        "its acknowledgement is on disk"
-    );
+    assert_eq!(backlog(&fixture), 0, "its acknowledgement is on disk");
 }
 
 #[test]

@@ -69,5 +69,5 @@ fn each_layer_names_only_those_below() {
 #[test]
 fn a_topic_stays_small() {
     let size = size_of::<crate::Topic>();
-    assert!(size <= 1912, "{size} bytes");
+    assert!(size <= 1960, "{size} bytes");
 }

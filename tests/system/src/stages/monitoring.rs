@@ -131,12 +131,14 @@ impl System {
             "clusters create far http://127.0.0.1:{port} pulsar://127.0.0.1:{port}; \
              tenants update public --clusters standalone,far; \
              policies set t replication standalone,far; produce t -m {} -n 9; \
-             policies set t backlog-quota size=1KiB policy=producer-exception",
+             policies set t backlog-quota size=1KiB policy=producer-exception; \
+             produce t-a-DLQ -m m -p REAL_TOPIC=t -p REAL_SUBSCRIPTION=a",
             "m".repeat(100)
         );
         self.hulse(&self.urls[0], &lines)?;
         let alerts = [
             "HulseSubscriptionStalled",
+            "HulseDeadLettersWaiting",
             "HulseBacklogQuotaNear",
             "HulseReplicationStalled",
         ];
@@ -194,9 +196,11 @@ impl System {
         let prometheus = &self.prometheus;
         self.hulse(
             &self.urls[0],
-            "subscriptions skip t a --all -y; subscriptions skip t b --all -y",
+            "subscriptions skip t a --all -y; subscriptions skip t b --all -y; \
+             consume t-a-DLQ -s audit -p earliest -n 1",
         )?;
-        prometheus.expect_alerts(&["HulseSubscriptionStalled"], false)?;
+        let alerts = ["HulseSubscriptionStalled", "HulseDeadLettersWaiting"];
+        prometheus.expect_alerts(&alerts, false)?;
 
         let ballast = self.data.join("ballast");
         std::fs::File::create(&ballast)?.set_len(200 << 20)?;

@@ -64,6 +64,7 @@ fn a_backoff_lasts_whatever_happens_meanwhile() {
         fixture.flow(1, 1, 1000);
         fixture.producer(900, 1, None);
         fixture.publish_entry(900, 1, 0, keyed_entry(0, 1, "a"));
+        fixture.advance(1000);
         fixture.redeliver(1, 1, &[at(0)], None);
         fixture.publish_entry(900, 1, 1, keyed_entry(1, 1, "a"));
         fixture.publish_entry(900, 1, 2, keyed_entry(2, 1, "b"));
@@ -96,6 +97,7 @@ fn a_new_backoff_counts_from_the_failure() {
 fn a_release_ends_a_stored_backoff() {
     for released in [Some(at(0)), None] {
         let mut fixture = with_delivered(1, &[LONG_BACKOFF]);
+        fixture.advance(1000);
         fixture.redeliver(1, 1, &[at(0)], None);
         fixture.crash();
         assert_done(&mut fixture, op(Control::Release(released)));

@@ -6,7 +6,7 @@ mod redeliveries;
 mod transactions;
 
 use super::LOST;
-use super::facts::{Facts, Message};
+use super::facts::Facts;
 use crate::stages::histories::application::SubscriptionOptions;
 use crate::stages::histories::library::Library;
 use crate::stages::histories::record::{ConsumerId, Entry, Event, Location};
@@ -78,10 +78,6 @@ impl<'a> Case<'a> {
         let mut rules = all.into_iter().flatten();
         let rule = rules.find(|rule| rule.checks.contains(&check) && (rule.applies)(self))?;
         Some(rule.known)
-    }
-
-    fn message(&self) -> &Message<'a> {
-        self.facts.message(self.id)
     }
 
     fn options(&self) -> &SubscriptionOptions {
