@@ -3,6 +3,7 @@
 
 mod cluster;
 mod compaction;
+mod dead_letters;
 pub(crate) mod gzip;
 pub(crate) mod lag;
 mod managed_ledgers;

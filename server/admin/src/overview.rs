@@ -1,13 +1,17 @@
 //! The overview of `hulse top` and the console: problems, resources, and the first rows of topics,
 //! subscriptions and clients. Each broker samples its own, and one of them merges all.
 
+mod dead_letters;
+mod foreign_topics;
 pub(crate) mod history;
 mod sample;
 mod table;
 
-pub(crate) use sample::{STALLED_AFTER, full_disk, is_stalled, sample, unloadable};
+pub(crate) use sample::{STALLED_AFTER, full_disk, is_stalled, is_users, sample, unloadable};
 pub use table::{Figures, Key, Row, Sort, Table};
 
+use dead_letters::DeadLetterPart;
+use hulse_model::TopicName;
 use serde::{Deserialize, Serialize};
 
 /// What an overview covers. A table is left empty unless it has an order.
@@ -37,6 +41,9 @@ pub struct Overview {
     pub brokers: Vec<Resources>,
     /// The stalled subscriptions, by lag.
     pub stalled: Table,
+    /// The subscriptions whose dead letters wait or arrive, by how many wait. The rows have no other
+    /// figures, and no name for the dead letters of an unknown subscription.
+    pub dead_letters: Table,
     /// A partitioned topic is one row.
     pub topics: Table,
     /// Each over all partitions.
@@ -45,6 +52,9 @@ pub struct Overview {
     pub connections: Table,
     /// Each over all partitions.
     pub producers: Table,
+    /// Only between brokers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dead_letter_parts: Vec<DeadLetterPart>,
 }
 
 /// Something that needs an operator.
@@ -79,6 +89,13 @@ pub struct Resources {
     pub rate_out: f64,
 }
 
+impl Selection {
+    fn covers(&self, topic: &TopicName) -> bool {
+        let namespace = self.namespace.as_ref();
+        namespace.is_none_or(|it| it == topic.namespace().as_str())
+    }
+}
+
 impl Problem {
     pub(crate) fn new(kind: &str, blocks_writes: bool, message: String) -> Problem {
         Problem {
@@ -100,11 +117,13 @@ impl Overview {
         self.subscriptions.append(other.subscriptions);
         self.connections.append(other.connections);
         self.producers.append(other.producers);
+        self.dead_letter_parts.extend(other.dead_letter_parts);
     }
 
     /// Sorts the tables, and cuts them to `limit` rows.
     pub(crate) fn keep_first(&mut self, selection: &Selection, limit: usize) {
         self.problems.sort_by_key(|it| !it.blocks_writes);
+        self.dead_letters.rows.truncate(limit);
         for (table, sort) in self.tables(selection) {
             table.keep_first(sort, limit);
         }

@@ -11,6 +11,7 @@ mod clusters;
 mod compaction;
 mod connect;
 mod console;
+mod dead_letters;
 mod dynamic_configuration;
 pub(crate) mod ephemeral;
 mod failure_domains;
@@ -34,6 +35,7 @@ mod peek;
 mod permissions;
 mod produce;
 mod publish;
+mod redrive_access;
 mod resource_quotas;
 mod schemas;
 mod status;
@@ -67,6 +69,7 @@ pub fn routes() -> Vec<Route> {
         compaction::declare,
         connect::declare,
         console::declare,
+        dead_letters::declare,
         dynamic_configuration::declare,
         ephemeral::declare,
         failure_domains::declare,

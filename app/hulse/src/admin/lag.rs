@@ -4,6 +4,7 @@ use super::api::Api;
 use super::report::Report;
 use super::{Result, finish};
 use crate::endpoint::BrokerOptions;
+use crate::output::counted;
 use clap::Args;
 use hulse_model::TopicName;
 use serde_json::{Value, json};
@@ -19,6 +20,9 @@ const SUMS: [&str; 6] = [
     "inFlight",
     "guessed",
 ];
+
+const DEAD_LETTER_FIELDS: [&str; 3] =
+    ["deadLetters", "deadLetterRate", "oldestDeadLetterAgeMillis"];
 
 #[derive(Args)]
 pub struct Arguments {
@@ -49,14 +53,20 @@ fn lags(arguments: &Arguments) -> Result<Report> {
     );
     let all = api.query_topic("lag", topic, &[("subscription", &arguments.subscription)])?;
     let totals = totals(&all, topic);
-    let report = Report::new(json!({"total": totals, "partitions": all}));
+    let mut report = Report::new(json!({"total": totals, "partitions": all}));
     if all.is_empty() {
         return Ok(report.text(&format!("{topic}: there are no subscriptions")));
     }
-    let shown = if arguments.total { totals } else { all };
-    Ok(shown.iter().fold(report, |report, lag| {
-        report.text(&(line(lag, topic) + &held_back(lag).unwrap_or_default()))
-    }))
+    let shown = if arguments.total { &totals } else { &all };
+    for lag in shown {
+        report = report.text(&(line(lag, topic) + &held_back(lag).unwrap_or_default()));
+    }
+    for total in &totals {
+        if let Some(line) = dead_letter_line(total, topic) {
+            report = report.text(&line);
+        }
+    }
+    Ok(report)
 }
 
 /// One object per subscription. It has drained when its slowest partition has.
@@ -82,6 +92,10 @@ fn totals(all: &[Value], topic: &TopicName) -> Vec<Value> {
             total["paused"] = json!(true);
         }
         total["oldestAgeMillis"] = json!(values("oldestAgeMillis").filter_map(Value::as_u64).max());
+        // The first partition's object has those of all.
+        for field in DEAD_LETTER_FIELDS {
+            total[field] = parts[0][field].clone();
+        }
         let mut behind = parts.iter().filter(|it| it["messages"] != 0);
         let slowest = behind.try_fold(0.0, |most, it| {
             Some(it["secondsToDrain"].as_f64()?.max(most))
@@ -136,6 +150,30 @@ fn line(lag: &Value, requested: &TopicName) -> String {
         }
         None => line + &format!("; {rate:.0} acknowledged a second, not catching up"),
     }
+}
+
+/// `None` unless the subscription's dead letters wait or arrive.
+fn dead_letter_line(total: &Value, requested: &TopicName) -> Option<String> {
+    let waiting = total["deadLetters"].as_u64()?;
+    let rate = total["deadLetterRate"].as_f64();
+    if waiting == 0 && rate.is_none_or(|it| it == 0.0) {
+        return None;
+    }
+    let name = total["subscription"].as_str()?;
+    let mut line = format!(
+        "subscription '{name}': {} waiting",
+        counted(waiting, "dead letter")
+    );
+    if requested.partition().is_some() {
+        line += " from all partitions";
+    }
+    if let Some(age) = total["oldestDeadLetterAgeMillis"].as_f64() {
+        line += &format!(", the oldest for {}", format_duration(age / 1000.0));
+    }
+    if let Some(rate) = rate {
+        line += &format!("; {rate:.0} new a second");
+    }
+    Some(line)
 }
 
 /// Names the transaction that holds the topic back.

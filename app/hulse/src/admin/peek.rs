@@ -1,5 +1,7 @@
 //! `hulse topics peek` and `hulse subscriptions peek`.
 
+mod schemas;
+
 use super::api::Api;
 use super::error::unless;
 use super::report::{Report, cell, items};
@@ -10,6 +12,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, value_parser};
 use hulse_model::{MessageId, TopicName};
 use jiff::Timestamp;
+use schemas::Schemas;
 use serde_json::{Value, json};
 
 /// The most of a value that a table shows.
@@ -35,6 +38,7 @@ pub fn subscription(api: &Api, parts: &[TopicName], name: &str, count: Count) ->
 fn read(api: &Api, parts: &[TopicName], route: &str, Count { count }: Count) -> Result<Report> {
     let (is_backward, count, mut all) =
         (route.contains("backward"), usize::from(count), Vec::new());
+    let mut schemas = Schemas::new(api);
     for part in parts {
         let (mut start, mut found) = (Some(String::new()), Vec::new());
         while let Some(query) = start.take().filter(|_| found.len() < count) {
@@ -44,7 +48,7 @@ fn read(api: &Api, parts: &[TopicName], route: &str, Count { count }: Count) -> 
                 unless(exit::NOT_FOUND, api.get_extension("peek", &path))?.unwrap_or_default();
             for entry in items(&page["entries"]) {
                 let at = if is_backward { 0 } else { found.len() };
-                found.splice(at..at, messages(part, entry)?);
+                found.splice(at..at, messages(part, entry, &mut schemas)?);
             }
             start = page["next"].as_str().map(|it| format!("&start={it}"));
         }
@@ -59,19 +63,34 @@ fn read(api: &Api, parts: &[TopicName], route: &str, Count { count }: Count) -> 
             all.len() - excess..all.len()
         });
     }
-    let rows = all.iter().map(|(_, it)| {
-        let [id, time, key] = ["id", "publishTime", "key"].map(|field| cell(&it[field]));
-        [id, time, key, shown_value(it)]
-    });
-    let report = Report::new(all.iter().map(|(_, it)| it.clone()).collect());
-    Ok(match all.is_empty() {
-        true => report.text("there is no message"),
-        false => report.table(["ID", "PUBLISHED", "KEY", "VALUE"], rows),
-    })
+    Ok(report(all.into_iter().map(|(_, it)| it).collect()))
 }
 
-/// An entry's messages with their times, in the form of `consume --json`.
-fn messages(topic: &TopicName, entry: &Value) -> Result<Vec<(i64, Value)>> {
+fn report(messages: Vec<Value>) -> Report {
+    let report = Report::new(json!(messages));
+    if messages.is_empty() {
+        return report.text("there is no message");
+    }
+    for message in &messages {
+        if let Some(error) = message["error"].as_str() {
+            tracing::warn!("showing {} as it is: {error}", cell(&message["id"]));
+        }
+    }
+    let row = |message: &Value| {
+        let fields = ["id", "publishTime", "deliverAt", "key"];
+        let [id, published, due, key] = fields.map(|field| cell(&message[field]));
+        [id, published, due, key, shown_value(message)]
+    };
+    let rows = messages.iter().map(row);
+    if messages.iter().any(|it| !it["deliverAt"].is_null()) {
+        return report.table(["ID", "PUBLISHED", "DUE", "KEY", "VALUE"], rows);
+    }
+    let rows = rows.map(|[id, published, _, key, value]| [id, published, key, value]);
+    report.table(["ID", "PUBLISHED", "KEY", "VALUE"], rows)
+}
+
+/// An entry's messages with their times, in the form of `consume --json`, except that `value` is not decoded.
+fn messages(topic: &TopicName, entry: &Value, schemas: &mut Schemas) -> Result<Vec<(i64, Value)>> {
     let id = MessageId::parse(entry["id"].as_str().unwrap_or_default());
     let id = id.map_err(|cause| AdminError::new(exit::FAILED, cause))?;
     if let Some(cause) = entry["error"].as_str() {
@@ -104,6 +123,7 @@ fn messages(topic: &TopicName, entry: &Value) -> Result<Vec<(i64, Value)>> {
                 "properties": it["properties"],
                 "publishTime": time(&entry["publishTime"]),
                 "eventTime": time(&it["eventTime"]),
+                "deliverAt": time(&entry["deliverAt"]),
                 "producer": entry["producer"],
                 "size": it["size"],
             });
@@ -116,6 +136,14 @@ fn messages(topic: &TopicName, entry: &Value) -> Result<Vec<(i64, Value)>> {
                     .is_some_and(|payload| it["size"] != payload.len())
             {
                 json["truncated"] = true.into();
+            } else if entry["encrypted"] != true
+                && let Some(version) = entry["schemaVersion"].as_i64()
+            {
+                match schemas.decode(topic, version, it) {
+                    Ok(Some(value)) => json["decodedValue"] = value,
+                    Ok(None) => {}
+                    Err(error) => json["error"] = error.into(),
+                }
             }
             match payload.map(String::from_utf8).transpose() {
                 Ok(text) => json["value"] = json!(text),
@@ -127,9 +155,10 @@ fn messages(topic: &TopicName, entry: &Value) -> Result<Vec<(i64, Value)>> {
 }
 
 fn shown_value(message: &Value) -> String {
-    let text = match (message.get("value"), &message["size"]) {
-        (Some(value), _) => cell(value),
-        (None, size) => return format!("({size} bytes that are not text)"),
+    let text = match (message.get("decodedValue"), message.get("value")) {
+        (Some(text @ Value::String(_)), _) | (None, Some(text)) => cell(text),
+        (Some(decoded), _) => decoded.to_string(),
+        (None, None) => return format!("({} bytes that are not text)", message["size"]),
     };
     match text.char_indices().nth(VALUE_CHARACTERS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),

@@ -1,6 +1,9 @@
 //! `hulse subscriptions`.
 
 mod control;
+mod dead_letters;
+mod properties;
+mod redrive_progress;
 mod update;
 
 use super::api::{Api, Consent, segment};
@@ -43,8 +46,10 @@ pub enum Command {
         /// Where it starts
         #[arg(short, long, value_enum, ignore_case = true, default_value_t = Position::Latest)]
         position: Position,
+        #[command(flatten)]
+        properties: properties::NewProperties,
     },
-    /// Change a subscription's properties, or whether it is replicated
+    /// Change a subscription's properties, its dead-letter policy, or whether it is replicated
     Update {
         #[command(flatten)]
         names: Names,
@@ -96,13 +101,29 @@ pub enum Command {
         #[arg(long, value_name = "ID")]
         message_id: Option<String>,
     },
+    /// List the dead letters that wait to be returned or discarded
+    DeadLetters {
+        #[command(flatten)]
+        names: Names,
+        #[command(flatten)]
+        listing: dead_letters::Listing,
+    },
     /// Return the dead letters to this subscription, and to no other
     Redrive {
         #[command(flatten)]
         change: Change,
-        /// The dead-letter topic [default: that of the subscription's policy, or TOPIC-SUBSCRIPTION-DLQ]
-        #[arg(long, value_name = "TOPIC")]
-        from: Option<String>,
+        #[command(flatten)]
+        selection: dead_letters::Selection,
+        /// At most so many messages a second, over all partitions
+        #[arg(long, value_name = "N", conflicts_with = "message_id", value_parser = value_parser!(u32).range(1..))]
+        rate: Option<u32>,
+    },
+    /// Give up dead letters, so that no redrive returns them
+    DiscardDeadLetters {
+        #[command(flatten)]
+        change: Change,
+        #[command(flatten)]
+        selection: dead_letters::Selection,
     },
     /// Acknowledge the messages that are older than a duration
     Expire {
@@ -207,14 +228,23 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             let all = Topic::find(api, name)?.stats(api)?["subscriptions"].take();
             Ok(add_table(Report::new(all.clone()), &all))
         }
-        Command::Create { names, position } => {
+        Command::Create {
+            names,
+            position,
+            properties,
+        } => {
+            let properties = properties.into_pairs()?;
             let (topic, name) = (names.topic.find(api)?, names.subscription);
             let end = if position == Position::Earliest {
                 -1
             } else {
                 i64::MAX
             };
-            api.send(Method::PUT, &path(&topic, &name)?, &message_id(end, end))?;
+            let mut body = message_id(end, end);
+            if !properties.is_empty() {
+                body["properties"] = Value::from_iter(properties);
+            }
+            api.send(Method::PUT, &path(&topic, &name)?, &body)?;
             let topic = topic.name;
             Ok(Report::done(format!(
                 "created subscription '{name}' of {topic}"
@@ -237,8 +267,20 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
         Command::Release { change, message_id } => {
             Control::find(api, change.names)?.release(message_id, &change.consent)
         }
-        Command::Redrive { change, from } => {
-            Control::find(api, change.names)?.redrive(from, &change.consent)
+        Command::DeadLetters { names, listing } => {
+            dead_letters::list(&Control::find(api, names)?, listing)
+        }
+        Command::Redrive {
+            change,
+            selection,
+            rate,
+        } => {
+            let control = Control::find(api, change.names)?;
+            dead_letters::redrive(&control, &selection, rate, &change.consent)
+        }
+        Command::DiscardDeadLetters { change, selection } => {
+            let control = Control::find(api, change.names)?;
+            dead_letters::discard(&control, &selection, &change.consent)
         }
         Command::Skip {
             change,

@@ -1,4 +1,4 @@
-//! `hulse top`: the busiest topics, the largest lags, and what is stalled.
+//! `hulse top`: the busiest topics, the largest lags, what is stalled, and dead letters.
 
 mod broker_stats;
 mod keyboard;
@@ -120,7 +120,7 @@ fn repeat(arguments: &Arguments, output: &mut Output) -> Result<()> {
             Ok(overview) if is_live => output.screen(&view::screen(&overview, source)),
             Ok(overview) => {
                 let gap = (update > 1).then(String::new).into_iter();
-                let lines = gap.chain(view::lines(&overview, source, [usize::MAX; 2]));
+                let lines = gap.chain(view::lines(&overview, source, [usize::MAX; 3]));
                 lines.for_each(|line| output.line(&line));
             }
             // The broker may be restarting.

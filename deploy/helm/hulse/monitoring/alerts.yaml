@@ -74,6 +74,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.subscription }} of {{ $labels.topic }} is {{ $value | humanizeDuration }} behind"
+      - alert: HulseDeadLettersWaiting
+        expr: sum by (cluster, namespace, topic, subscription) (hulse_subscription_dead_letters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} dead letters wait from {{ with $labels.subscription }}{{ . }} of {{ end }}{{ or $labels.topic $labels.namespace }}"
       - alert: HulseBacklogQuotaNear
         expr: pulsar_storage_backlog_size / (pulsar_storage_backlog_quota_limit > 0) > 0.8
         for: 5m

@@ -65,31 +65,45 @@ impl Caller {
         checked.map_err(|denial| to_error(denial, 401))
     }
 
-    /// Checks that the caller may consume from a dead-letter topic and from the subscription of `topic`,
-    /// and produce to `topic`. Returns its role, which is checked again for each message.
-    pub fn authorize_redrive(
+    /// The role on whose behalf the broker acts, if the caller was authenticated.
+    pub fn role(&self) -> Option<String> {
+        match &self.principal {
+            Principal::Role(role) | Principal::Proxied { original: role, .. } => Some(role.clone()),
+            Principal::Anonymous => None,
+        }
+    }
+
+    /// Checks that the caller may consume from a dead-letter topic and from the subscription of `topic`.
+    pub fn authorize_dead_letters(
         &self,
         from: &TopicName,
         topic: &TopicName,
         subscription: &str,
-    ) -> ApiResult<Option<String>> {
-        let provider = self.broker.authorization();
+    ) -> ApiResult<()> {
         for consumed in [from, topic] {
-            provider.authorize(
+            self.broker.authorization().authorize(
                 &self.principal,
                 Action::Subscribe,
                 Resource::Subscription(consumed, subscription),
             )?;
         }
-        provider.authorize(
+        Ok(())
+    }
+
+    /// Checks the same, and that the caller may produce to `topic`.
+    pub fn authorize_redrive(
+        &self,
+        from: &TopicName,
+        topic: &TopicName,
+        subscription: &str,
+    ) -> ApiResult<()> {
+        self.authorize_dead_letters(from, topic, subscription)?;
+        let provider = self.broker.authorization();
+        Ok(provider.authorize(
             &self.principal,
             Action::OpenProducer,
             Resource::Topic(topic),
-        )?;
-        Ok(match &self.principal {
-            Principal::Role(role) | Principal::Proxied { original: role, .. } => Some(role.clone()),
-            _ => None,
-        })
+        )?)
     }
 
     /// Checks the dead-letter policy in a subscription's new properties, and records the role.

@@ -156,6 +156,25 @@ impl Samples {
         }
     }
 
+    /// Subsequent samples describe the dead letters of a subscription in one dead-letter topic.
+    pub fn begin_dead_letters(
+        &mut self,
+        source: &TopicName,
+        subscription: &str,
+        dead_letter_topic: &TopicName,
+    ) {
+        if let Some(sums) = &mut self.sums {
+            return sums.begin(Some(source.namespace()));
+        }
+        // `rate()` misses the first increase of a counter that it has not seen at 0.
+        self.omits_zeros = false;
+        let labels = [
+            ("subscription", subscription),
+            ("dead_letter_topic", dead_letter_topic.as_str()),
+        ];
+        self.label_sets.add(Some(source.clone()), &labels);
+    }
+
     fn begin_within_topic(&mut self, label: (&str, &str)) {
         let topic = self
             .label_sets

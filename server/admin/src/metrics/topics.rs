@@ -145,6 +145,7 @@ impl ShardScrape<'_> {
             };
             subscriptions::add_samples(subscription, rates, now, samples);
         }
+        super::dead_letters::add_samples(snapshot, now, samples);
         if let Some(stats) = &stats.coordinator {
             let previous = self.coordinators.entry(stats.id).or_default();
             super::transactions::add_coordinator_samples(stats, previous, samples);

@@ -5,8 +5,10 @@ mod recorder;
 
 pub use recorder::record_continuously;
 
+use super::foreign_topics::ForeignTopics;
+use hulse_model::TopicName;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
@@ -62,6 +64,8 @@ pub struct Series {
 pub struct History {
     series: Mutex<BTreeMap<Scope, VecDeque<Point>>>,
     since: OnceLock<u64>,
+    /// As of the last sample, which has read all topics anyway.
+    foreign_topics: Mutex<ForeignTopics>,
 }
 
 impl Point {
@@ -120,6 +124,17 @@ impl History {
             points: all.get(scope).cloned().unwrap_or_default().into(),
             subscriptions: subscriptions.collect(),
         }
+    }
+
+    /// This broker's topics in other namespaces that have dead letters from this one.
+    pub fn foreign_dead_letter_topics(&self, namespace: &str) -> BTreeSet<TopicName> {
+        let all = self.foreign_topics.lock();
+        all.unwrap_or_else(PoisonError::into_inner).of(namespace)
+    }
+
+    fn set_foreign_topics(&self, topics: ForeignTopics) {
+        let all = self.foreign_topics.lock();
+        *all.unwrap_or_else(PoisonError::into_inner) = topics;
     }
 
     /// Adds a point for each interval since the previous sample.

@@ -1,7 +1,7 @@
 //! This broker's part of an overview. It reads the loaded topics twice for their rates, and the
 //! others in between. No topic is loaded for it.
 
-use super::{Figures, Key, Overview, Problem, Resources, Selection};
+use super::{DeadLetterPart, Figures, Key, Overview, Problem, Resources, Selection};
 use crate::facade::BrokerFacade;
 use crate::http::error::ApiResult;
 use crate::metrics::{lag, process};
@@ -11,7 +11,7 @@ use hulse_model::{SessionId, TopicName, WallTime};
 use hulse_resources::{is_coordinator, is_system_topic};
 use hulse_shard::TopicStatsEntry;
 use hulse_topic::{SubscriptionStats, TopicStats};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, Hash};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -42,7 +42,7 @@ pub fn is_stalled(subscription: &SubscriptionStats, now: WallTime, seconds: u64)
 }
 
 /// Whether an application is expected to acknowledge its messages.
-pub(super) fn is_users(subscription: &SubscriptionStats) -> bool {
+pub fn is_users(subscription: &SubscriptionStats) -> bool {
     subscription.is_durable && subscription.role() == CursorRole::User
 }
 
@@ -51,13 +51,12 @@ pub(super) fn is_users_topic(topic: &TopicName) -> bool {
 }
 
 pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<Overview> {
+    let foreign_topics = match &selection.namespace {
+        Some(namespace) => broker.history().foreign_dead_letter_topics(namespace),
+        None => BTreeSet::new(),
+    };
     let is_selected = |topic: &TopicName| {
-        let namespace = topic.namespace().as_str();
-        selection
-            .namespace
-            .as_ref()
-            .is_none_or(|it| it == namespace)
-            && is_users_topic(topic)
+        (selection.covers(topic) || foreign_topics.contains(topic)) && is_users_topic(topic)
     };
     let mut loaded = broker.loaded_topics().await?;
     loaded.retain(is_selected);
@@ -186,7 +185,12 @@ impl Sampler<'_> {
             while !remaining.is_empty() {
                 let page = self.broker.take_stats(&mut remaining).await?;
                 let now = self.broker.now().wall;
-                page.iter().for_each(|entry| self.add_topic(entry, now));
+                for entry in &page {
+                    self.add_dead_letters(entry, now);
+                    if self.selection.covers(&entry.topic) {
+                        self.add_topic(entry, now);
+                    }
+                }
                 for (table, sort) in self.overview.tables(self.selection) {
                     if table.rows.len() >= 4 * ROWS_KEPT {
                         table.keep_first(sort, ROWS_KEPT);
@@ -233,6 +237,32 @@ impl Sampler<'_> {
             rate_out,
             throughput_out,
             ..Figures::default()
+        }
+    }
+
+    fn add_dead_letters(&mut self, entry: &TopicStatsEntry, now: WallTime) {
+        for found in &entry.stats.dead_letters {
+            if !self.selection.covers(&found.topic) {
+                continue;
+            }
+            let owner = (
+                &entry.topic,
+                "dead letters",
+                &found.topic,
+                &found.subscription,
+            );
+            let [rate, ..] = self.rates(owner, [found.received, 0, 0, 0]);
+            if found.messages == 0 && rate == 0.0 {
+                continue;
+            }
+            let subscription = found.subscription.as_deref().unwrap_or_default();
+            self.overview.push_dead_letters(DeadLetterPart {
+                dead_letter_topic: entry.topic.clone(),
+                source: key(&found.topic, subscription),
+                waiting: found.messages,
+                rate,
+                oldest_age_millis: found.oldest_ms.map(|it| now.0.saturating_sub(it)),
+            });
         }
     }
 
@@ -324,7 +354,14 @@ impl Sampler<'_> {
                 self.overview.stalled.push(key.clone(), figures);
             }
             if selection.subscriptions.is_some() {
-                self.overview.subscriptions.push(key, figures);
+                let mut users = stats.subscriptions.iter().filter(|it| is_users(it));
+                let shares_topic =
+                    !is_users(subscription) || users.any(|it| it.name != subscription.name);
+                let row = Figures {
+                    shares_topic,
+                    ..figures
+                };
+                self.overview.subscriptions.push(key, row);
             }
         }
         figures

@@ -59,6 +59,13 @@ pub struct Figures {
     pub consumers: u64,
     /// Whether the subscription, or one of the topic's, is stalled in any partition.
     pub stalled: bool,
+    /// The waiting dead letters that came from here.
+    pub dead_letters: u64,
+    pub dead_letter_rate: f64,
+    pub oldest_dead_letter_age_millis: Option<u64>,
+    /// Only between brokers: this is not the only subscription that dead letters of its topic can come from.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shares_topic: bool,
 }
 
 /// The order of rows: by name, or from the largest number.
@@ -107,6 +114,12 @@ impl Figures {
         self.producers += other.producers;
         self.consumers += other.consumers;
         self.stalled |= other.stalled;
+        self.dead_letters += other.dead_letters;
+        self.dead_letter_rate += other.dead_letter_rate;
+        self.oldest_dead_letter_age_millis = self
+            .oldest_dead_letter_age_millis
+            .max(other.oldest_dead_letter_age_millis);
+        self.shares_topic |= other.shares_topic;
     }
 
     fn rank(&self, sort: Sort) -> f64 {

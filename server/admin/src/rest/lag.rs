@@ -5,13 +5,17 @@
 //! Rates come from two samples one second apart, so a request takes at least that long, and longer
 //! if stored messages have to be counted first.
 
+mod dead_letters;
+
 use super::prelude::*;
-use crate::overview::is_stalled;
+use crate::overview::{is_stalled, is_users};
 use crate::stats::transaction::OldestTransaction;
+use dead_letters::DeadLetterLag;
 use futures_util::FutureExt;
 use hulse_events::AdminOp;
 use hulse_model::{Instant, TopicName, WallTime};
 use hulse_topic::{SubscriptionStats, TopicStats};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 #[rustfmt::skip]
@@ -62,6 +66,9 @@ struct SubscriptionLag {
     paused: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest_transaction: Option<OldestTransaction>,
+    /// Only a subscription's first object has them, so that they add up like the other fields.
+    #[serde(flatten)]
+    dead_letters: DeadLetterLag,
 }
 
 async fn lag(
@@ -77,14 +84,20 @@ async fn lag(
     drop(tokio::time::timeout(COUNT_TIMEOUT, broker.each(&partitions.names, count)).await);
     let sample = |partition| sample(&broker, partition).map(|it| partitions.unless_deleted(it));
     let before = broker.try_each(&partitions.names, sample).await?;
-    tokio::time::sleep(SAMPLE_INTERVAL).await;
-    let after = broker.try_each(&partitions.names, sample).await?;
+    let wanted = |name: &str| subscription.as_deref().is_none_or(|wanted| wanted == name);
+    let mut names = durable_subscriptions(before.iter().flatten());
+    names.retain(|name| wanted(name));
+    let after = async {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        broker.try_each(&partitions.names, sample).await
+    };
+    let dead_letters = dead_letters::measure(&broker, &topic, names);
+    let (after, mut dead_letters) = tokio::join!(after, dead_letters);
     let samples: Vec<(LagSample, LagSample)> = before
         .into_iter()
-        .zip(after)
+        .zip(after?)
         .filter_map(|(before, after)| before.zip(after))
         .collect();
-    let wanted = |name: &str| subscription.as_deref().is_none_or(|wanted| wanted == name);
     let mut all = Vec::new();
     for (before, after) in &samples {
         let found = after.stats.subscriptions.iter();
@@ -96,7 +109,11 @@ async fn lag(
                 found.lag.oldest = Some((position, since_ms));
             }
             let now = broker.now().wall;
-            all.push(summarize(&found, (before, after), now, stalled_after));
+            let mut summary = summarize(&found, (before, after), now, stalled_after);
+            if let Some(figures) = dead_letters.remove(&found.name) {
+                summary.dead_letters = figures;
+            }
+            all.push(summary);
         }
     }
     match (all.is_empty(), subscription) {
@@ -115,6 +132,13 @@ async fn sample(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<LagSample
         at: broker.now().instant,
         stats,
     })
+}
+
+/// The names of the applications' durable subscriptions in any partition.
+fn durable_subscriptions<'a>(samples: impl Iterator<Item = &'a LagSample>) -> Vec<String> {
+    let all = samples.flat_map(|sample| &sample.stats.subscriptions);
+    let names: BTreeSet<&String> = all.filter(|it| is_users(it)).map(|it| &it.name).collect();
+    names.into_iter().cloned().collect()
 }
 
 fn summarize(
@@ -145,5 +169,6 @@ fn summarize(
         stalled: is_stalled(subscription, now, stalled_after),
         paused: subscription.is_paused,
         oldest_transaction: OldestTransaction::of(&after.stats, now),
+        dead_letters: DeadLetterLag::NONE,
     }
 }

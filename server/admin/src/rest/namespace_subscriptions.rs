@@ -2,6 +2,7 @@
 //! does not stop the others.
 
 use super::prelude::*;
+use super::redrive_access::authorize_on_each;
 use hulse_model::bundle::topic_hash;
 use hulse_model::{NamespaceName, TopicName};
 
@@ -20,10 +21,14 @@ pub fn declare(routes: &mut Routes) {
 
 async fn clear_backlog(
     broker: BrokerFacade,
+    caller: Caller,
     Namespace(namespace): Namespace,
     target: Target,
 ) -> ApiResult<Empty> {
     let topics = topics(&broker, &namespace, target.bundle()).await?;
+    if let Some(subscription) = target.subscription() {
+        authorize_on_each(&broker, &caller, &topics, subscription).await?;
+    }
     let clear = |topic| broker.clear_backlog(topic, target.subscription());
     let results = broker.each(&topics, clear).await;
     results.into_iter().collect::<ApiResult<()>>()?;
@@ -32,11 +37,13 @@ async fn clear_backlog(
 
 async fn unsubscribe(
     broker: BrokerFacade,
+    caller: Caller,
     Namespace(namespace): Namespace,
     Subscription(subscription): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
     let topics = topics(&broker, &namespace, target.bundle()).await?;
+    authorize_on_each(&broker, &caller, &topics, &subscription).await?;
     let op = broker.unsubscription(&topics, subscription, false).await?;
     let unsubscribe = |topic| broker.execute_if_exists(topic, op.clone());
     let results = broker.each(&topics, unsubscribe).await;

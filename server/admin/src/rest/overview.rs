@@ -3,6 +3,8 @@
 
 use super::prelude::*;
 use crate::overview::{Overview, STALLED_AFTER, Selection, Sort};
+use hulse_broker::authorization::Access;
+use hulse_model::TopicName;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -77,6 +79,18 @@ async fn overview(
     let mut overview = overview?;
     let problems = problems.into_iter().flat_map(serde_json::from_value);
     overview.problems.extend(problems);
+    // The route's permission does not cover a dead-letter topic in another namespace.
+    let is_visible = |topic: &TopicName| {
+        if namespace.is_none_or(|it| it == topic.namespace()) {
+            return true;
+        }
+        let access = Access::Lookup(topic);
+        broker
+            .authorization()
+            .check(caller.principal(), access)
+            .is_ok()
+    };
+    overview.attribute_dead_letters(&selection, is_visible);
     overview.keep_first(&selection, limit as usize);
     Ok(Json(overview))
 }

@@ -1,15 +1,10 @@
-//! Pauses a subscription, skips or releases its messages, and returns its dead letters. These are Hulse
-//! extensions.
+//! Pauses a subscription, and skips or releases its messages. These are Hulse extensions.
 
 use super::messages::batch_size;
 use super::prelude::*;
-use hulse_events::dead_letter::{
-    DEAD_LETTER_TOPIC, REDRIVE_SUBSCRIPTION, REDRIVE_TOPIC, RedriveRequest,
-    default_dead_letter_topic, redrive_cursor,
-};
-use hulse_events::{AdminOp, AdminResult, Control, CursorRole, EntrySelector};
-use hulse_model::{Domain, MessageId, Position, TopicName};
-use std::collections::{BTreeMap, BTreeSet};
+use super::redrive_access::authorize_if_redrive;
+use hulse_events::{AdminOp, Control, EntrySelector};
+use hulse_model::{MessageId, Position, TopicName};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -17,8 +12,7 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/pause", OnTopic(TopicOp::ResetCursor), TopicOwner, pause::<true>)
         .route(POST, "/resume", OnTopic(TopicOp::ResetCursor), TopicOwner, pause::<false>)
         .route(POST, "/skip", OnTopic(TopicOp::Skip), TopicOwner, skip)
-        .route(POST, "/release", OnTopic(TopicOp::ResetCursor), TopicOwner, release)
-        .route(POST, "/redrive", OnTopic(TopicOp::ResetCursor), TopicOwner, redrive);
+        .route(POST, "/release", OnTopic(TopicOp::ResetCursor), TopicOwner, release);
 }
 
 /// A misspelt `message` must not release all.
@@ -31,31 +25,13 @@ struct MessageQuery {
     _authoritative: Option<bool>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RedriveQuery {
-    from: Option<String>,
-    /// A redirect adds it.
-    #[serde(rename = "authoritative")]
-    _authoritative: Option<bool>,
-}
-
-/// Where a redrive's progress shows: in the statistics of this subscription.
-#[derive(Serialize)]
-struct Redrive {
-    topic: TopicName,
-    subscription: String,
-}
-
 async fn pause<const IS_PAUSED: bool>(
     broker: BrokerFacade,
     caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(subscription): Subscription,
 ) -> ApiResult<Empty> {
-    if !IS_PAUSED {
-        authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
-    }
+    authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
     let control = Control::Pause(IS_PAUSED);
     broker
         .execute_on_partitions(
@@ -67,36 +43,6 @@ async fn pause<const IS_PAUSED: bool>(
         )
         .await?;
     Ok(Empty::NoContent)
-}
-
-/// Resetting or resuming the cursor of a redrive publishes dead letters, so it needs the same permissions
-/// as starting one.
-pub(super) async fn authorize_if_redrive(
-    broker: &BrokerFacade,
-    caller: &Caller,
-    topic: &TopicName,
-    subscription: &str,
-) -> ApiResult<()> {
-    if CursorRole::of(subscription) != CursorRole::Redrive {
-        return Ok(());
-    }
-    let op = AdminOp::Properties {
-        subscription: subscription.to_owned(),
-    };
-    for (partition, result) in broker.execute_on_partitions(topic, op).await? {
-        let AdminResult::Properties { properties, .. } = result else {
-            return Err(ApiError::new(404, "Subscription not found"));
-        };
-        let properties = BTreeMap::from_iter(properties);
-        // Without these, it is an application's subscription from before the name was reserved.
-        if let Some(target) = properties.get(REDRIVE_TOPIC)
-            && let Some(name) = properties.get(REDRIVE_SUBSCRIPTION)
-            && let Ok(target) = TopicName::parse(target)
-        {
-            caller.authorize_redrive(&partition, &target, name)?;
-        }
-    }
-    Ok(())
 }
 
 async fn find(
@@ -112,10 +58,12 @@ async fn find(
 
 async fn skip(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(subscription): Subscription,
     Query(query): Query<MessageQuery>,
 ) -> ApiResult<Empty> {
+    authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
     let id = query
         .message
         .ok_or_else(|| ApiError::new(400, "name the message to skip: ?message=LEDGER:ENTRY"))?;
@@ -182,10 +130,12 @@ async fn require_single_message(
 
 async fn release(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(subscription): Subscription,
     Query(query): Query<MessageQuery>,
 ) -> ApiResult<Empty> {
+    authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
     let op = |position| AdminOp::Control {
         subscription,
         control: Control::Release(position),
@@ -198,65 +148,4 @@ async fn release(
         None => drop(broker.execute_on_partitions(&topic, op(None)).await?),
     }
     Ok(Empty::NoContent)
-}
-
-async fn redrive(
-    broker: BrokerFacade,
-    caller: Caller,
-    PersistentTopic(topic): PersistentTopic,
-    Subscription(subscription): Subscription,
-    Query(query): Query<RedriveQuery>,
-) -> ApiResult<Json<Redrive>> {
-    if topic.partition().is_some() {
-        return Err(ApiError::new(
-            400,
-            format!("A redrive applies to all partitions: name {}", topic.base()),
-        ));
-    }
-    // This also fails without the subscription, which would get nothing.
-    let op = AdminOp::Properties {
-        subscription: subscription.clone(),
-    };
-    let named = broker
-        .execute_on_partitions(&topic, op)
-        .await?
-        .into_iter()
-        .filter_map(|(_, result)| match result {
-            AdminResult::Properties { properties, .. } => {
-                properties.into_iter().find(|it| it.0 == DEAD_LETTER_TOPIC)
-            }
-            _ => None,
-        });
-    let named = BTreeSet::from_iter(named.map(|it| it.1));
-    let from = match query.from.as_ref().or(named.first()) {
-        Some(_) if query.from.is_none() && named.len() > 1 => {
-            return Err(ApiError::new(
-                400,
-                "The partitions have different dead-letter topics: name one",
-            ));
-        }
-        Some(name) => TopicName::parse(name),
-        None => default_dead_letter_topic(&topic, &subscription),
-    };
-    let from =
-        from.map_err(|error| ApiError::new(400, format!("The dead-letter topic: {error}")))?;
-    if from.domain() != Domain::Persistent || from.base() == topic.base() {
-        return Err(ApiError::new(
-            400,
-            format!("{from} cannot be the dead-letter topic of {topic}"),
-        ));
-    }
-    let role = caller.authorize_redrive(&from, &topic, &subscription)?;
-    let cursor = redrive_cursor(&topic, &subscription);
-    let op = AdminOp::Redrive(Box::new(RedriveRequest {
-        topic,
-        subscription,
-        role,
-        longer_names: Vec::new(),
-    }));
-    broker.execute_on_partitions(&from, op).await?;
-    Ok(Json(Redrive {
-        topic: from,
-        subscription: cursor,
-    }))
 }

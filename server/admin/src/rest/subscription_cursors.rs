@@ -2,7 +2,7 @@
 
 use super::messages::batch_size;
 use super::prelude::*;
-use super::subscription_control::authorize_if_redrive;
+use super::redrive_access::authorize_if_redrive;
 use crate::http::json;
 use axum::extract::{FromRequest, Request};
 use hulse_events::{AdminOp, AdminResult, CursorRole, EntrySelector, Expiry, SeekTarget};
@@ -87,10 +87,12 @@ fn invalid_position() -> ApiError {
 
 async fn skip(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(subscription): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
+    authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
     let op = AdminOp::Skip {
         subscription,
         entries: Some(target.number("numMessages")?),
@@ -103,9 +105,11 @@ async fn skip(
 
 async fn skip_all(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
 ) -> ApiResult<Empty> {
+    authorize_if_redrive(&broker, &caller, &topic, &name).await?;
     let op = AdminOp::Skip {
         subscription: name,
         entries: None,
@@ -117,10 +121,12 @@ async fn skip_all(
 /// A failure on one partition does not stop the others.
 async fn expire_by_age(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
+    authorize_if_redrive(&broker, &caller, &topic, &name).await?;
     let seconds = target.number("expireTimeInSeconds")?;
     let partitions = broker.partitions(&topic).await?;
     let mut result = Ok(None);
@@ -183,10 +189,12 @@ async fn expire(
 
 async fn expire_to_position(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
     body: ResetCursorData,
 ) -> ApiResult<Empty> {
+    authorize_if_redrive(&broker, &caller, &topic, &name).await?;
     let reason = "Expire message at position is not supported for partitioned-topic";
     broker.require_non_partitioned(&topic, reason).await?;
     let position = body.position()?;

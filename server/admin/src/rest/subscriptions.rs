@@ -2,6 +2,7 @@
 //! partitioned topic applies to all its partitions.
 
 use super::prelude::*;
+use super::redrive_access::authorize_if_redrive;
 use super::subscription_cursors::ResetCursorData;
 use hulse_entry_filter::{Filter, PROPERTY};
 use hulse_events::{AdminOp, AdminResult, ErrorCode, SeekTarget};
@@ -106,10 +107,12 @@ async fn create(
 
 async fn delete(
     broker: BrokerFacade,
+    caller: Caller,
     Topic(topic): Topic,
     Subscription(subscription): Subscription,
     Query(query): Query<ForceQuery>,
 ) -> ApiResult<Empty> {
+    authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
     let partitions = broker.partitions(&topic).await?;
     let op =
         (broker.unsubscription(&partitions.names, subscription, query.force.is_true())).await?;
@@ -173,10 +176,12 @@ async fn replicated(
 
 async fn set_replicated(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
     JsonBody(is_replicated): JsonBody<bool>,
 ) -> ApiResult<Warned<Empty>> {
+    authorize_if_redrive(&broker, &caller, &topic, &name).await?;
     let op = AdminOp::SetReplicated {
         subscription: name,
         is_replicated,

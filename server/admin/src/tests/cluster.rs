@@ -9,6 +9,7 @@ mod limits;
 mod routing;
 #[path = "../../../broker/src/cluster/test_stores.rs"]
 mod test_stores;
+mod waiting_dead_letters;
 
 use crate::Api;
 use crate::authorization::AllowAll;

@@ -42,3 +42,24 @@ fn a_total_drains_with_its_slowest_partition() {
         [(Some(7), Some(9.0)), (Some(2), None)]
     );
 }
+
+#[test]
+fn dead_letters_get_a_line_only_if_there_are_any() {
+    let topic = TopicName::parse("t").unwrap();
+    let line = |lag| super::dead_letter_line(&super::totals(&[lag], &topic)[0], &topic);
+    let waiting = json!({"subscription": "s", "deadLetters": 500, "deadLetterRate": 12.2,
+        "oldestDeadLetterAgeMillis": 200_000});
+    assert_eq!(
+        line(waiting).unwrap(),
+        "subscription 's': 500 dead letters waiting, the oldest for 3 min; 12 new a second"
+    );
+    let consumed = json!({"subscription": "s", "deadLetters": 0, "deadLetterRate": 3.0});
+    assert_eq!(
+        line(consumed).unwrap(),
+        "subscription 's': 0 dead letters waiting; 3 new a second"
+    );
+    let none = json!({"subscription": "s", "deadLetters": 0, "deadLetterRate": 0.0});
+    assert_eq!(line(none), None);
+    // An earlier release does not count them.
+    assert_eq!(line(json!({"subscription": "s"})), None);
+}

@@ -1,22 +1,17 @@
-//! The commands that only Hulse has: `pause`, `resume`, `release`, `redrive` and `skip --message-id`.
+//! The routes below `/hulse/control`, and the commands `pause`, `resume`, `release` and `skip --message-id`.
 
 use super::{Names, encoded, parts_with};
+use crate::admin::Result;
 use crate::admin::api::{Api, Consent, segment};
-use crate::admin::report::{Report, items};
-use crate::admin::target::{Topic, topic_path};
-use crate::admin::{AdminError, Result};
-use crate::exit;
+use crate::admin::report::Report;
+use crate::admin::target::topic_path;
 use hulse_model::TopicName;
 use reqwest::Method;
-use serde_json::{Value, json};
-use std::time::{Duration, Instant};
-
-/// A redrive that has not advanced for this long is explained instead of awaited.
-const PATIENCE: Duration = Duration::from_secs(5);
+use serde_json::Value;
 
 /// A subscription that exists.
 pub struct Control<'a> {
-    api: &'a Api,
+    pub api: &'a Api,
     topic: TopicName,
     name: String,
     /// The partitions that have it.
@@ -34,26 +29,41 @@ impl<'a> Control<'a> {
         })
     }
 
-    fn subject(&self) -> String {
+    pub fn subject(&self) -> String {
         format!("subscription '{}' of {}", self.name, self.topic)
     }
 
-    fn post(&self, topic: &TopicName, route: &str, query: Option<(&str, &str)>) -> Result<Value> {
-        let query = query.map_or(Ok(String::new()), |(key, value)| {
-            segment(value).map(|value| format!("?{key}={value}"))
-        })?;
-        let path = format!(
-            "{}/subscription/{}/{route}{query}",
-            hulse_path("control", topic)?,
+    /// Calls a route of the subscription, with those parameters that have a value.
+    pub fn call(
+        &self,
+        method: Method,
+        route: &str,
+        query: &[(&str, Option<String>)],
+    ) -> Result<Value> {
+        let mut path = self.path(&self.topic, route)?;
+        let mut separator = '?';
+        for (key, value) in query {
+            if let Some(value) = value {
+                path += &format!("{separator}{key}={}", segment(value)?);
+                separator = '&';
+            }
+        }
+        self.api.call(method, &path)
+    }
+
+    fn path(&self, topic: &TopicName, route: &str) -> Result<String> {
+        let topic = hulse_path("control", topic)?;
+        Ok(format!(
+            "{topic}/subscription/{}/{route}",
             encoded(&self.name)?
-        );
-        self.api.call(Method::POST, &path)
+        ))
     }
 
     fn post_to_parts(&self, route: &str) -> Result<()> {
-        self.parts
-            .iter()
-            .try_for_each(|part| self.post(part, route, None).map(drop))
+        for part in &self.parts {
+            self.api.call(Method::POST, &self.path(part, route)?)?;
+        }
+        Ok(())
     }
 
     pub fn pause(&self, is_paused: bool) -> Result<Report> {
@@ -65,7 +75,7 @@ impl<'a> Control<'a> {
     pub fn skip(&self, id: &str, consent: &Consent) -> Result<Report> {
         let what = format!("message {id} of {}", self.subject());
         self.api.confirm(consent, &format!("skip {what}"))?;
-        self.post(&self.topic, "skip", Some(("message", id)))?;
+        self.call(Method::POST, "skip", &[("message", Some(id.to_owned()))])?;
         Ok(Report::done(format!("skipped {what}")))
     }
 
@@ -78,7 +88,7 @@ impl<'a> Control<'a> {
         self.api
             .confirm(consent, &format!("release {what} of {}", self.subject()))?;
         match id {
-            Some(id) => drop(self.post(&self.topic, "release", Some(("message", &id)))?),
+            Some(id) => drop(self.call(Method::POST, "release", &[("message", Some(id))])?),
             None => self.post_to_parts("release")?,
         }
         Ok(Report::done(format!(
@@ -86,69 +96,8 @@ impl<'a> Control<'a> {
             self.subject()
         )))
     }
-
-    /// Starts the redrive, and waits while it advances.
-    pub fn redrive(&self, from: Option<String>, consent: &Consent) -> Result<Report> {
-        self.api.confirm(
-            consent,
-            &format!("return the dead letters to {}", self.subject()),
-        )?;
-        let started = self.post(
-            &self.topic,
-            "redrive",
-            from.as_deref().map(|from| ("from", from)),
-        )?;
-        let from = TopicName::parse(started["topic"].as_str().unwrap_or_default());
-        let from = Topic::find(
-            self.api,
-            from.map_err(|error| AdminError::new(exit::FAILED, error.to_string()))?,
-        )?;
-        let cursor = started["subscription"].as_str().unwrap_or_default();
-        let (mut left, mut advanced_at) = (u64::MAX, Instant::now());
-        while advanced_at.elapsed() < PATIENCE {
-            let stats = from.stats(self.api)?["subscriptions"][cursor].take();
-            match stats["msgBacklog"].as_u64().unwrap_or(0) {
-                0 => {
-                    let count = stats["msgMovedCounter"].as_u64().unwrap_or(0);
-                    let text = format!(
-                        "returned {} from {} to {}",
-                        crate::output::counted(count, "dead letter"),
-                        from.name,
-                        self.subject()
-                    );
-                    let text = if count > 0 {
-                        text
-                    } else {
-                        text + ": none that is new names this subscription, or all subscriptions of their topic have acknowledged them"
-                    };
-                    return Ok(
-                        Report::new(json!({"from": from.name, "returned": count})).text(&text)
-                    );
-                }
-                backlog if backlog < left => (left, advanced_at) = (backlog, Instant::now()),
-                _ => {}
-            }
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        let reasons = self.api.get(&format!(
-            "{}?subscription={}",
-            hulse_path("why", &from.name)?,
-            segment(cursor)?
-        ))?;
-        let reason = items(&reasons)
-            .iter()
-            .find(|it| it["reason"] != "caught-up" && it["reason"] != "after-redrive");
-        let reason = reason
-            .and_then(|it| it["text"].as_str())
-            .unwrap_or("no reason is known");
-        let from = from.name;
-        let text = format!(
-            "the redrive waits with a backlog of {left}: {reason}; it goes on until subscription '{cursor}' of {from} is deleted"
-        );
-        Err(AdminError::new(exit::FAILED, text))
-    }
 }
 
-fn hulse_path(route: &str, topic: &TopicName) -> Result<String> {
+pub fn hulse_path(route: &str, topic: &TopicName) -> Result<String> {
     Ok(format!("/hulse/{route}/{}", topic_path(topic)?))
 }

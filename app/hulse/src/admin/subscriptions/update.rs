@@ -1,32 +1,64 @@
 //! `hulse subscriptions update`.
 
+use super::properties::{NewProperties, Setting};
 use super::{Names, encoded, parts_with};
 use crate::admin::api::Api;
 use crate::admin::report::{Report, members};
 use crate::admin::target::topic_path;
 use crate::admin::{AdminError, Result};
 use crate::exit;
-use crate::units::parse_property;
 use clap::Args;
 use reqwest::Method;
 use serde_json::Value;
 
 #[derive(Args)]
-#[group(required = true, multiple = true)]
 pub struct Changes {
-    /// Set a property, such as hulse.filter; the others stay
-    #[arg(long = "property", value_name = "KEY=VALUE", value_parser = parse_property)]
-    properties: Vec<(String, String)>,
-    /// Remove a property
+    #[command(flatten)]
+    properties: NewProperties,
+    /// Remove a property; the others stay
     #[arg(long = "remove-property", value_name = "KEY")]
     removed: Vec<String>,
+    /// Remove a part of the dead-letter or backoff policy
+    #[arg(long = "remove-setting", value_name = "NAME", value_enum)]
+    removed_settings: Vec<Setting>,
     /// Whether its position is replicated to the topic's other clusters
     #[arg(long)]
     replicated: Option<bool>,
 }
 
+/// The same, with the policy as properties.
+struct Update {
+    properties: Vec<(String, String)>,
+    removed: Vec<String>,
+    replicated: Option<bool>,
+}
+
 impl Changes {
     pub fn run(self, api: &Api, names: Names) -> Result<Report> {
+        let properties = self.properties.into_pairs()?;
+        let mut removed = self.removed;
+        for key in self.removed_settings.into_iter().map(Setting::key) {
+            if properties.iter().any(|(set, _)| set == key) {
+                return Err(AdminError::usage(format!("{key} is both set and removed")));
+            }
+            removed.push(key.to_owned());
+        }
+        if properties.is_empty() && removed.is_empty() && self.replicated.is_none() {
+            let text =
+                "a change is required, such as --property or --max-deliveries; --help lists them";
+            return Err(AdminError::usage(text));
+        }
+        let update = Update {
+            properties,
+            removed,
+            replicated: self.replicated,
+        };
+        update.run(api, names)
+    }
+}
+
+impl Update {
+    fn run(&self, api: &Api, names: Names) -> Result<Report> {
         let (topic, name) = (names.topic.find(api)?, names.subscription);
         let subject = format!("subscription '{name}' of {}", topic.name);
         let mut parts = Vec::new();

@@ -6,6 +6,7 @@ use crate::admin::report::Report;
 use crate::units::rounded_size;
 use hulse_admin::overview::{Figures, Overview, Resources, Row, Table};
 use serde_json::Value;
+use std::cmp::Reverse;
 use terminal_size::{Height, Width, terminal_size};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
@@ -17,12 +18,15 @@ pub fn screen(overview: &Overview, source: Source) -> Vec<String> {
     let (Width(width), Height(height)) = terminal_size().unwrap_or((Width(80), Height(24)));
     let (width, height) = (usize::from(width), usize::from(height));
     let topics = overview.topics.rows.len();
-    let mut rows = [topics, subscriptions(overview).count()];
+    let dead_letters = overview.dead_letters.rows.len();
+    let mut rows = [dead_letters, topics, subscriptions(overview).count()];
     let mut all = lines(overview, source, rows);
-    while all.len() > height && rows != [0; 2] {
-        let excess = (all.len() - height).div_ceil(2);
-        let longer = &mut rows[usize::from(rows[1] > rows[0])];
-        *longer = longer.saturating_sub(excess);
+    while all.len() > height && rows != [0; 3] {
+        let excess = (all.len() - height).div_ceil(rows.len());
+        // Of equally long tables, the first is shortened.
+        if let Some(longest) = rows.iter_mut().min_by_key(|count| Reverse(**count)) {
+            *longest = longest.saturating_sub(excess);
+        }
         all = lines(overview, source, rows);
     }
     all.truncate(height);
@@ -41,8 +45,9 @@ fn clip(line: &str, mut width: usize) -> String {
     line.chars().take_while(fits).chain(['…']).collect()
 }
 
-/// `rows` limits the topics and the subscriptions. Names come last, where a terminal cuts lines.
-pub fn lines(overview: &Overview, source: Source, rows: [usize; 2]) -> Vec<String> {
+/// `rows` limits the dead letters, the topics and the subscriptions. Names come last, where a terminal cuts lines.
+pub fn lines(overview: &Overview, source: Source, rows: [usize; 3]) -> Vec<String> {
+    let [dead_letters_max, topics_max, subscriptions_max] = rows;
     let mut report = Report::new(Value::Null);
     for problem in &overview.problems {
         report = report.text(&format!("PROBLEM: {}", problem.message));
@@ -54,13 +59,21 @@ pub fn lines(overview: &Overview, source: Source, rows: [usize; 2]) -> Vec<Strin
     }
     let header = ["CPU", "MEMORY", "DISK FREE", "CONNECTIONS", "BROKER"];
     report = report.table(header, overview.brokers.iter().map(broker));
-    let topics = Vec::from_iter(overview.topics.rows.iter().take(rows[0]).map(topic));
+    let sources = overview.dead_letters.rows.iter().take(dead_letters_max);
+    let name = heading("FROM", sources.len(), &overview.dead_letters);
+    let header = ["DEAD LETTERS", "NEW/S", "OLDEST", &name];
+    report = report.table(header, sources.map(dead_letters));
+    let topics = Vec::from_iter(overview.topics.rows.iter().take(topics_max).map(topic));
     let name = heading("TOPIC", topics.len(), &overview.topics);
     report = report.table(
         ["IN/S", "OUT/S", "BYTES IN/S", "LAG", "STORAGE", &name],
         topics,
     );
-    let all = Vec::from_iter(subscriptions(overview).take(rows[1]).map(subscription));
+    let all = Vec::from_iter(
+        subscriptions(overview)
+            .take(subscriptions_max)
+            .map(subscription),
+    );
     let name = heading("SUBSCRIPTION", all.len(), &overview.subscriptions);
     let header = ["STATE", "LAG", "OLDEST", "ACKS/S", "CONSUMERS", &name];
     report.table(header, all).into_lines()
@@ -125,20 +138,34 @@ fn topic(Row { key, figures }: &Row) -> [String; 6] {
 }
 
 fn subscription(Row { key, figures }: &Row) -> [String; 6] {
-    let age = figures.oldest_age_millis;
     [
         state(figures).to_owned(),
         figures.lag.to_string(),
-        age.map_or("-".to_owned(), |it| format_duration(it as f64 / 1000.0)),
+        age(figures.oldest_age_millis),
         rate(figures.ack_rate),
         figures.consumers.to_string(),
         format!("{} on {}", key.name, short(&key.topic)),
     ]
 }
 
+fn dead_letters(Row { key, figures }: &Row) -> [String; 4] {
+    let source = if key.name.is_empty() {
+        short(&key.topic).to_owned()
+    } else {
+        format!("{} on {}", key.name, short(&key.topic))
+    };
+    [
+        figures.dead_letters.to_string(),
+        rate(figures.dead_letter_rate),
+        age(figures.oldest_dead_letter_age_millis),
+        source,
+    ]
+}
+
 fn state(figures: &Figures) -> &'static str {
     match figures {
         Figures { stalled: true, .. } => "STALLED",
+        _ if figures.dead_letters > 0 || figures.dead_letter_rate > 0.0 => "dead-letters",
         Figures { lag: 0, .. } => "ok",
         Figures {
             oldest_age_millis: Some(..BEHIND_MILLIS),
@@ -155,6 +182,13 @@ fn short(topic: &str) -> &str {
     local.filter(|it| !it.contains('/')).unwrap_or(name)
 }
 
+fn age(millis: Option<u64>) -> String {
+    millis.map_or("-".to_owned(), |it| format_duration(it as f64 / 1000.0))
+}
+
 fn rate(value: f64) -> String {
     format!("{value:.*}", usize::from(value > 0.0 && value < 10.0))
 }
+
+#[cfg(test)]
+mod tests;

@@ -416,10 +416,14 @@ fn controlling_a_subscription_needs_its_permission_and_a_redrive_those_of_both_t
     broker.change("POST", "persistent/t/n/a/permissions/app", BOTH);
     assert!(is_allowed("app", redrive));
 
-    // These make the redrive publish again.
+    // These publish, withhold or discard the dead letters of another topic's subscription.
     let path = format!("/hulse/control/persistent/t/n/a/subscription/s/{redrive}");
     let (_, started) = broker.call("app", "POST", &path, "");
     let cursor = started["subscription"].as_str().unwrap();
+    for route in ["clearBacklog", "unsubscribe"] {
+        let path = format!("namespaces/u/n/{route}/{cursor}");
+        assert_eq!(broker.call("u-admin", "POST", &path, "").0, 403, "{path}");
+    }
     let cursor = format!("persistent/u/n/a/subscription/{cursor}");
     for role in ["other", "producer", "auditor"] {
         let path = format!("persistent/u/n/a/permissions/{role}");
@@ -428,11 +432,34 @@ fn controlling_a_subscription_needs_its_permission_and_a_redrive_those_of_both_t
     for (path, body) in [
         (format!("{cursor}/resetcursor"), r#""earliest""#),
         (format!("{cursor}/resetcursor/0"), ""),
+        (format!("{cursor}/skip/1"), ""),
+        (format!("{cursor}/skip_all"), ""),
+        (format!("/hulse/control/{cursor}/pause"), ""),
         (format!("/hulse/control/{cursor}/resume"), ""),
     ] {
         let roles = ["app", "other", "producer", "auditor", "u-admin"];
         let statuses = roles.map(|role| broker.call(role, "POST", &path, body).0);
         assert_eq!(statuses, [204, 403, 403, 403, 403], "{path}");
+    }
+    for (method, path, body) in [
+        ("POST", format!("{cursor}/expireMessages/1"), ""),
+        ("POST", format!("{cursor}/expireMessages"), r#""latest""#),
+        (
+            "POST",
+            format!("{cursor}/replicatedSubscriptionStatus"),
+            "true",
+        ),
+        (
+            "POST",
+            format!("/hulse/control/{cursor}/skip?message=1:1"),
+            "",
+        ),
+        ("POST", format!("/hulse/control/{cursor}/release"), ""),
+        ("DELETE", cursor.clone(), ""),
+    ] {
+        let status = |role| broker.call(role, method, &path, body).0;
+        assert_eq!(status("auditor"), 403, "{path}");
+        assert!(![401, 403].contains(&status("app")), "{path}");
     }
 
     // A client cannot hide a message from the other subscriptions.
@@ -455,6 +482,82 @@ fn controlling_a_subscription_needs_its_permission_and_a_redrive_those_of_both_t
         app.receive_text()
             .contains("Only brokers may address a message")
     );
+}
+
+#[test]
+fn only_a_broker_can_record_the_origin_of_a_dead_letter() {
+    use hulse_pulsar_wire::dead_letter::{self, Origin, UserFields};
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Secured::with_tenants(folder.path(), Stdio::null());
+    broker.change("PUT", "persistent/t/n/a/subscription/s", "");
+    broker.change("PUT", "persistent/t/n/a-s-DLQ", "");
+    broker.change("POST", "persistent/t/n/a-s-DLQ/permissions/app", BOTH);
+    let origin = Origin {
+        topic: "persistent://t/n/a".to_owned(),
+        subscription: "s".to_owned(),
+        ..Origin::default()
+    };
+    let metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(4_000_000_000_000),
+        ..Default::default()
+    };
+    let entry = dead_letter::encode_entry(&metadata, UserFields::default(), Some(&origin), b"x");
+    for (role, waiting) in [("app", 0), (SUPERUSER, 1)] {
+        let mut peer = broker.connect(role);
+        peer.expect(
+            r#"PRODUCER topic="t/n/a-s-DLQ" producer_id=1 request_id=1"#,
+            "PRODUCER_SUCCESS",
+        );
+        let send = CommandSend {
+            producer_id: Some(1),
+            sequence_id: Some(0),
+            ..Default::default()
+        };
+        peer.publish(send, &entry);
+        assert!(matches!(peer.receive(), Some(Cmd::SendReceipt(_))));
+        let listing = broker.get("/hulse/control/persistent/t/n/a/subscription/s/dead-letters");
+        assert_eq!(listing["waiting"], waiting, "{role}");
+    }
+}
+
+#[test]
+fn dead_letters_are_read_and_changed_only_with_the_grants_of_all_their_topics() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Secured::with_tenants(folder.path(), Stdio::null());
+    let grant = |topic: &str, actions| {
+        let path = format!("persistent/t/n/{topic}/permissions/app");
+        broker.change("POST", &path, actions);
+    };
+    let statuses = || {
+        let routes = [
+            ("GET", "dead-letters"),
+            ("POST", "redrive?dryRun=true"),
+            ("POST", "discard?dryRun=true"),
+            ("POST", "redrive"),
+            ("POST", "discard"),
+        ];
+        routes.map(|(method, route)| {
+            let path = format!("/hulse/control/persistent/t/n/a/subscription/s/{route}");
+            broker.call("app", method, &path, "").0
+        })
+    };
+    let policy = r#"{"properties":{"hulse.dead-letter.max-deliveries":"1","hulse.dead-letter.topic":"t/n/failed"}}"#;
+    broker.change("PUT", "persistent/t/n/a/subscription/s", policy);
+    grant("a", BOTH);
+    assert_eq!(statuses(), [200, 403, 403, 403, 403]);
+    broker.change("PUT", "persistent/t/n/failed", "");
+    broker.change("PUT", "persistent/t/n/a-s-DLQ", "");
+    grant("failed", r#"["consume"]"#);
+    assert_eq!(statuses(), [403; 5]);
+    assert_eq!(broker.get("persistent/t/n/failed/subscriptions"), json!([]));
+    grant("a-s-DLQ", r#"["consume"]"#);
+    assert_eq!(statuses(), [200; 5]);
+    grant("a", r#"["consume"]"#);
+    assert_eq!(statuses(), [200, 200, 200, 403, 403]);
+    let absent = "/hulse/control/persistent/t/n/a/subscription/s/dead-letters?from=u/n/absent";
+    assert_eq!(broker.call("app", "GET", absent, "").0, 403);
 }
 
 #[track_caller]

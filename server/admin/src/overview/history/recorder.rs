@@ -4,6 +4,7 @@ use super::{INTERVAL_MILLIS, Point, Scope, keep_busiest};
 use crate::facade::BrokerFacade;
 use crate::http::error::ApiResult;
 use crate::metrics::lag;
+use crate::overview::foreign_topics::ForeignTopics;
 use crate::overview::sample::{is_users, is_users_topic};
 use hulse_shard::TopicStatsEntry;
 use std::collections::BTreeMap;
@@ -39,10 +40,12 @@ pub async fn record_continuously(broker: BrokerFacade) {
             seconds: (started - since).as_secs_f32(),
             counters: Counters::with_capacity(before.len()),
             rows: BTreeMap::new(),
+            foreign_topics: ForeignTopics::default(),
         };
         // After a failure, the next sample covers this one's time too.
         if sample.read(&broker).await.is_ok() {
             broker.history().record(time, sample.rows);
+            broker.history().set_foreign_topics(sample.foreign_topics);
             (before, since) = (sample.counters, started);
             before.sort_unstable_by_key(|it| it.0);
         }
@@ -56,6 +59,7 @@ struct Sample<'a> {
     seconds: f32,
     counters: Counters,
     rows: BTreeMap<Scope, Point>,
+    foreign_topics: ForeignTopics,
 }
 
 impl Sample<'_> {
@@ -66,6 +70,7 @@ impl Sample<'_> {
                 let (page, end) = broker.stats_page(shard, last).await?;
                 for entry in page.iter().filter(|it| is_users_topic(&it.topic)) {
                     self.add_topic(entry);
+                    self.foreign_topics.add(&entry.topic, &entry.stats);
                 }
                 if self.rows.len() >= 8 * ROWS_KEPT {
                     keep_busiest(&mut self.rows, ROWS_KEPT);
