@@ -14,10 +14,11 @@ macro_rules! embed {
 
 static FILES: &[(&str, &str)] = embed!(
     "ack-holes.js" "api.js" "avro.js" "bytes.js" "chart.js" "clients.js" "cluster.js" "cursor.js"
-    "dialog.js" "dom.js" "format.js" "frame.js" "history.js" "icon.svg" "index.html" "json.js"
-    "lag.js" "main.js" "manage.js" "messages.js" "names.js" "namespaces.js" "overview.js" "peek.js"
-    "permissions.js" "policies.js" "policy-values.js" "poll.js" "protobuf-schemas.js" "protobuf.js"
-    "publish.js" "recording.js" "schema.js" "scope.js" "search.js" "sign-in.js" "style.css"
+    "dead-letter-figures.js" "dead-letters.js" "dialog.js" "dom.js" "format.js" "frame.js"
+    "history.js" "icon.svg" "index.html" "json.js" "lag.js" "main.js" "manage.js" "message.js"
+    "messages.js" "names.js" "namespaces.js" "overview.js" "peek.js" "permissions.js" "policies.js"
+    "policy-values.js" "poll.js" "protobuf-schemas.js" "protobuf.js" "publish.js" "recording.js"
+    "redrive.js" "retry-policy.js" "schema.js" "scope.js" "search.js" "sign-in.js" "style.css"
     "subscription.js" "table.js" "tenants.js" "topic.js" "topics.js" "transactions.js"
     "transcript.js" "why.js"
 );

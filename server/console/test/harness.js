@@ -80,7 +80,7 @@ export function frameOf(protocol, text) {
 }
 
 /** A connection that sends commands in the notation of recordings. */
-export async function client({ port, web }) {
+export async function client({ port, web }, token) {
   const protocol = await protocolOf(web);
   const socket = connect(port, "127.0.0.1");
   const [frames, unread] = [[], []];
@@ -104,7 +104,8 @@ export async function client({ port, web }) {
     return fields;
   };
   const call = (text, type) => (send(text), expect(type));
-  await call('CONNECT client_version="console-test" protocol_version=21', "CONNECTED");
+  const credentials = token ? ` auth_method_name="token" auth_data="${token}"` : "";
+  await call(`CONNECT client_version="console-test" protocol_version=21${credentials}`, "CONNECTED");
   return { send, expect, call, frames, close: () => socket.destroy() };
 }
 

@@ -40,7 +40,7 @@ describe("operating a broker", { timeout: 500_000 }, () => {
       if (count > 0) hulse(["produce", topic, "-m", "x", "-n", String(count)]);
     }
     await admin("POST", `${TOPICS}/few/backlogQuota`, { limitSize: 1, policy: "producer_exception" });
-    await tab.shows(tab.region("Problems"), /few has reached its backlog quota .* on-widestalled wide 1,200 \d+ s 0 on-fewstalled few 9 \d+ s 0$/);
+    await tab.shows(tab.region("Problems"), /few has reached its backlog quota .* on-widestalled wide 1,200 \d+ s 0 0 on-fewstalled few 9 \d+ s 0 0$/);
     await tab.shows(".tiles", /Lag \(messages\) 1,209 Stored [\d.]+ KiB Disk free \d+ MiB Memory [\d.]+ MiB/);
     await tab.screenshot("overview");
     await tab.region("Subscriptions").getByRole("button", { name: "Sort by Subscription" }).click();

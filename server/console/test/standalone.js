@@ -53,6 +53,20 @@ const DECODABLE = {
 const base64 = (text) => Buffer.from(text).toString("base64");
 const file = (name, text) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
 
+/** Rejects the next messages of a topic or partition until its subscription's policy has moved them. */
+async function rejectMessages(broker, { topic, subscription = "s", consumer = "worker", count, deliveries = 1, token }) {
+  const app = await client(broker, token);
+  const names = Object.entries({ topic, subscription, consumer_name: consumer }).map(([name, value]) => `${name}=${JSON.stringify(value)}`);
+  await app.call(`SUBSCRIBE ${names.join(" ")} subType=Shared consumer_id=1 request_id=1`, "SUCCESS");
+  app.send(`FLOW consumer_id=1 messagePermits=${count * deliveries}`);
+  for (let left = count * deliveries; left > 0; left--) {
+    const id = (await app.expect("MESSAGE")).get("message_id");
+    app.send(`REDELIVER_UNACKNOWLEDGED_MESSAGES consumer_id=1 message_ids=[{ledgerId=${id.get("ledgerId")} entryId=${id.get("entryId")}}]`);
+  }
+  await app.call("CLOSE_CONSUMER consumer_id=1 request_id=2", "SUCCESS");
+  app.close();
+}
+
 let browser;
 before(async () => (browser = await launch()));
 after(() => browser.close());
@@ -203,19 +217,20 @@ describe("without authentication", { timeout: 500_000 }, () => {
     consumer.close();
   });
 
-  it("pauses and resumes, skips one message, releases and redrives", async () => {
+  it("pauses and resumes, skips one message, and releases", async () => {
     await fillTopic("control", "s", 3);
-    await admin("PUT", `${TOPICS}/control-s-DLQ`);
     await tab.go("subscription", { topic: "control", subscription: "s" });
     const { ledgerId, entryId } = await admin("GET", `${TOPICS}/control/lastMessageId`);
     const change = async (verb, notice, fill) => {
-      await tab.press(`${verb}…`);
+      await tab.press(fill ? `${verb}…` : `${verb} delivery…`);
       await fill?.();
       if (fill) await tab.press("Review");
       await tab.page.getByRole("dialog").getByRole("button", { name: verb, exact: true }).click();
       await tab.shows("#notice", notice);
     };
+    await tab.press("Stop updates");
     await change("Pause", "Paused s.");
+    await tab.press("Start updates");
     await tab.shows("main", "the subscription is paused");
     await tab.screenshot("paused");
     await change("Resume", "Resumed s.");
@@ -225,9 +240,6 @@ describe("without authentication", { timeout: 500_000 }, () => {
     });
     assert.equal(await backlog("control"), 2);
     await change("Release", "Released all", () => tab.field("What to release").selectOption("all"));
-    await change("Redrive", "Returning the dead letters to s.", () => tab.field("Dead-letter topic").fill(""));
-    const { subscriptions } = await admin("GET", `${TOPICS}/control-s-DLQ/stats`);
-    assert.match(Object.keys(subscriptions).join(), /^hulse\.redrive\.s\./);
   });
 
   it("skips and resets only after a confirmation, by keyboard", async () => {
@@ -297,10 +309,22 @@ describe("without authentication", { timeout: 500_000 }, () => {
       assert.equal(notice, `Published as ${ids[0]}.`);
       const hulse = (...args) => execFileSync(process.env.HULSE, [...args, "--url", broker.web], { encoding: "utf8" });
       const acknowledged = () => ids.map((id) => /\backnowledged\b/.test(hulse("why", topic, "s", id)));
-      for (const id of [ids[0], ids[2]]) hulse("subscriptions", "skip", topic, "s", "--yes", "--message-id", id);
-      assert.deepEqual(acknowledged(), [true, false, true, false]);
+      hulse("subscriptions", "skip", topic, "s", "--yes", "--message-id", ids[0]);
       await tab.screenshot(topic);
 
+      await tab.go("subscription", { topic, subscription: "s" });
+      await tab.press("Skip…");
+      await tab.field("What to skip").selectOption("id");
+      await tab.field("Message id").fill(ids[2].replace(/:\d+$/, ""));
+      await tab.press("Review");
+      await tab.press("Skip");
+      await tab.shows("dialog [role=alert]", "is a batch of 3 messages, and the id has no batch index");
+      await tab.press("Back");
+      await tab.field("Message id").fill(ids[2]);
+      await tab.confirm("Skip", `Skipped message ${ids[2]}`);
+      assert.deepEqual(acknowledged(), [true, false, true, false]);
+
+      await tab.go("topic", { topic });
       if (topic !== part) await tab.field("Partition").selectOption("Partition 1");
       await tab.field("Start at").fill(ids[1]);
       await tab.press("Refresh");
@@ -467,6 +491,215 @@ describe("without authentication", { timeout: 500_000 }, () => {
   });
 });
 
+describe("dead letters", { timeout: 500_000 }, () => {
+  const DELIVERIES = "hulse.dead-letter.max-deliveries";
+  let broker, admin, tab;
+
+  const properties = (topic, value) => admin(value ? "PUT" : "GET", `${TOPICS}/${topic}/subscription/s/properties`, value);
+  const publish = (topic, key) => admin("POST", `/hulse/publish/${TOPICS}/${topic}`, { payload: base64(`value of ${key}`), key });
+  const waiting = async (topic) => (await admin("GET", `/hulse/control/${TOPICS}/${topic}/subscription/s/dead-letters`)).waiting;
+  const listsKeys = (pattern) => tab.shows(tab.region("Dead letters").locator(".key"), pattern);
+  const hasBacklog = (pattern) => eventually(async () => {
+    const { entries } = await admin("GET", `/hulse/peek/${TOPICS}/orders/subscription/s?count=100`);
+    assert.match(entries.map(({ messages }) => messages[0].key).join(" "), pattern);
+  });
+
+  before(async () => {
+    broker = await startBroker();
+    admin = rest(broker.web);
+    tab = await openTab(browser, broker.web);
+  });
+  afterEach(() => tab.check());
+  after(() => broker.stop());
+
+  it("edits the policy, and keeps each partition's other properties", async () => {
+    await admin("PUT", `${TOPICS}/policy/partitions`, 2);
+    await admin("PUT", `${TOPICS}/policy/subscription/s`);
+    const others = [{ team: "a", ["__proto__"]: "kept" }, { team: "b", "hulse.filter": "properties.region == 'eu'" }];
+    for (const [index, some] of others.entries()) await properties(`policy-partition-${index}`, some);
+    await admin("POST", `/hulse/control/${TOPICS}/policy/subscription/s/pause`);
+    const stores = async (policy) => {
+      for (const [index, some] of others.entries()) assert.deepEqual(await properties(`policy-partition-${index}`), { ...some, ...policy });
+    };
+    await tab.go("subscription", { topic: "policy", subscription: "s" });
+    await tab.shows(tab.region("Retry policy"), "Maximum deliveries Unlimited First backoff None");
+    await tab.press("Edit policy…");
+    await tab.field("First backoff").fill("1500");
+    await tab.press("Review");
+    await tab.shows("dialog [role=alert]", "'1500' is not a valid first backoff: expected a number with d, h, m, s, ms.");
+    await tab.field("First backoff").fill("1.5s");
+    await tab.field("Count lost connections").selectOption("Yes");
+    await tab.press("Review");
+    await tab.press("Save");
+    await tab.shows("dialog [role=alert]", `need ${DELIVERIES}`);
+    await stores({});
+    await tab.press("Back");
+    await tab.field("Maximum deliveries").fill("3");
+    await tab.screenshot("retry-policy");
+    await tab.confirm("Save", "Saved the retry policy of s.");
+    await stores({ [DELIVERIES]: "3", "hulse.dead-letter.count-lost-connections": "true", "hulse.redelivery.backoff-ms": "1500" });
+    await tab.shows(tab.region("Retry policy"), "Maximum deliveries 3 Dead-letter topic policy-s-DLQ Initial subscription None "
+      + "Count lost connections Yes First backoff 1500ms Longest backoff 10m");
+
+    await tab.press("Edit policy…");
+    await tab.field("Maximum deliveries").fill("");
+    await tab.field("Count lost connections").selectOption("No");
+    await tab.confirm("Save", "Saved");
+    await stores({ "hulse.redelivery.backoff-ms": "1500" });
+    assert.ok((await admin("GET", `${TOPICS}/policy/partitioned-stats`)).subscriptions.s.paused);
+    await tab.shows(tab.region("Dead letters"), "No dead letters wait");
+    assert.ok(!(await admin("GET", TOPICS)).join().includes("DLQ"));
+  });
+
+  it("counts them wherever the subscription is shown, and once for all partitions", async () => {
+    await admin("PUT", `${TOPICS}/wide/partitions`, 2);
+    await admin("PUT", `${TOPICS}/wide/subscription/s`);
+    await properties("wide", { [DELIVERIES]: "1" });
+    for (const [topic, keys] of [["wide-partition-0", ["a", "b"]], ["wide-partition-1", ["c"]]]) {
+      for (const key of keys) await publish(topic, key);
+      await rejectMessages(broker, { topic, count: keys.length });
+    }
+    const figures = String.raw`3 [\d.]+ new/s, oldest \d+ s`;
+    await tab.go("overview");
+    await tab.shows(tab.region("Subscriptions"), new RegExp(`s wide 0 – [\\d.]+ 0 ${figures}`));
+    await tab.shows(tab.region("Problems"), /dead letter/);
+    await tab.screenshot("dead-letters-overview");
+    await tab.go("topic", { topic: "wide" });
+    await tab.shows(tab.region("Subscriptions"), new RegExp(`${figures}$`));
+    await tab.screenshot("dead-letters-topic");
+    await tab.go("subscription", { topic: "wide-partition-1", subscription: "s" });
+    await tab.page.getByRole("link", { name: "the whole subscription" }).click();
+    await listsKeys(/^a b c$/);
+    await tab.shows(".tiles", new RegExp(`Dead letters ${figures}`));
+  });
+
+  it("decodes them, with their attempts and last consumer as text", async () => {
+    const consumer = "<img src=x onerror=alert(1)>";
+    const java = await client(broker);
+    const first = JAVA_LINES.findIndex((line) => /PRODUCER .*\bavro"/.test(line));
+    const [producer, send] = JAVA_LINES.slice(first).map((line) => line.slice(line.indexOf(" C ") + 3));
+    await java.call(producer, "PRODUCER_SUCCESS");
+    await admin("PUT", `${TOPICS}/avro/subscription/s`);
+    await properties("avro", { [DELIVERIES]: "2" });
+    await java.call(send, "SEND_RECEIPT");
+    java.close();
+    const [{ id }] = (await admin("GET", `/hulse/peek/${TOPICS}/avro`)).entries;
+    await tab.go("subscription", { topic: "avro", subscription: "s" });
+    await tab.shows(tab.region("Dead letters"), "No dead letters wait");
+    await rejectMessages(broker, { topic: "avro", consumer, count: 1, deliveries: 2 });
+    await tab.shows(".dead-letter", `2 attempts · last consumer ${consumer} · moved `);
+    await tab.shows(".dead-letter", `was ${id}`);
+    await tab.page.locator(".dead-letter summary").click();
+    await tab.shows(".dead-letter .preview", ORDER.slice(0, 150));
+    await tab.shows(".dead-letter .detail", "Schema AVRO, version 0");
+    assert.equal(await tab.page.locator("main img").count(), 0);
+
+    // What is unfolded stays so while others arrive.
+    await publish("avro", "later");
+    await rejectMessages(broker, { topic: "avro", count: 1, deliveries: 2 });
+    await listsKeys("later");
+    assert.equal(await tab.page.locator(".dead-letter details[open]").count(), 1);
+    await tab.screenshot("dead-letters-decoded");
+  });
+
+  it("returns and discards one, some or all, after a dry run", async () => {
+    await admin("PUT", `${TOPICS}/orders/subscription/s`);
+    await properties("orders", { [DELIVERIES]: "1" });
+    for (let index = 0; index < 12; index++) await publish("orders", `k${index}`);
+    await rejectMessages(broker, { topic: "orders", count: 12 });
+    await tab.go("subscription", { topic: "orders", subscription: "s" });
+    await tab.shows(tab.region("Dead letters"), /12 dead letters wait in orders-s-DLQ, the oldest for \d+ s\. The first 10 are shown\./);
+    await tab.screenshot("dead-letters");
+    await tab.press("More dead letters");
+    await listsKeys(/^k0 .* k11$/);
+    const ids = await tab.page.locator(".dead-letter .id").allInnerTexts();
+
+    await tab.press(`Discard ${ids[1]}`);
+    await tab.shows("dialog", `Discard dead letter ${ids[1]}`);
+    await tab.press("Cancel");
+    await tab.press(`Redrive ${ids[3]}`);
+    await tab.shows("dialog", "Dry run Found 1 dead letter.");
+    assert.equal(await waiting("orders"), 12);
+    await tab.press("Redrive");
+    await tab.shows("#notice", "Returning 1 dead letter to s.");
+    await hasBacklog(/^k3$/);
+    await tab.press(`Discard ${ids[1]}`);
+    await tab.press("Discard");
+    await tab.shows("#notice", "Discarded 1 dead letter of s.");
+    await listsKeys(/^k0 k2 k4 /);
+
+    await tab.press("Redrive…");
+    await tab.field("Which dead letters").selectOption("one");
+    await tab.field("Message id").fill(ids[1]);
+    await tab.press("Review");
+    await tab.shows("dialog [role=alert]", /dead letter/);
+    await tab.field("Which dead letters").selectOption("oldest");
+    await tab.field("At most").fill("3");
+    await tab.field("Messages per second").fill("50");
+    await tab.screenshot("redrive-form");
+    await tab.press("Review");
+    await tab.shows("dialog", "Found 3 dead letters. Nothing has changed yet. Rate At most 50 messages a second");
+    await tab.screenshot("redrive");
+    await tab.press("Redrive");
+    await hasBacklog(/^k3 k0 k2 k4$/);
+    assert.match(tab.requests.findLast((request) => request.method() === "POST").url(), /redrive\?limit=3&rate=50$/);
+    await listsKeys(/^k5 /);
+
+    await tab.press("Discard…");
+    await tab.field("Which dead letters").selectOption("one");
+    await tab.field("Message id").fill(ids[6]);
+    await tab.confirm("Discard", "Discarded 1 dead letter");
+    await tab.press("Redrive…");
+    await tab.confirm("Redrive", "Returning 6 dead letters to s.");
+    await hasBacklog(/^k3 k0 k2 k4 k5 k7 k8 k9 k10 k11$/);
+    await tab.shows(tab.region("Dead letters"), "No dead letters wait");
+  });
+
+  it("discards no dead letter that arrived after the dry run", async () => {
+    await admin("PUT", `${TOPICS}/late/subscription/s`);
+    await properties("late", { [DELIVERIES]: "1" });
+    const fail = (key) => publish("late", key).then(() => rejectMessages(broker, { topic: "late", count: 1 }));
+    await fail("seen");
+    await tab.go("subscription", { topic: "late", subscription: "s" });
+    await tab.press("Discard…");
+    await tab.press("Review");
+    await tab.shows("dialog", "Found 1 dead letter.");
+    await tab.screenshot("discard");
+    await fail("unseen");
+    await eventually(async () => assert.equal(await waiting("late"), 2));
+    await tab.press("Discard");
+    await tab.shows("#notice", "Discarded 1 dead letter");
+    await listsKeys(/^unseen$/);
+  });
+
+  it("lists and returns those in a client's own partitioned topic", async () => {
+    const from = "failed&limit=1#+";
+    const path = `${TOPICS}/${encodeURIComponent(from)}`;
+    await admin("PUT", `${TOPICS}/own/subscription/s`);
+    await admin("PUT", `${path}/partitions`, 2);
+    for (const [index, key] of ["first", "second"].entries()) {
+      const origin = { REAL_TOPIC: "persistent://public/default/own", REAL_SUBSCRIPTION: "s" };
+      await admin("POST", `/hulse/publish/${path}-partition-${index}`, { payload: base64(key), key, properties: origin });
+    }
+    await tab.go("subscription", { topic: "own", subscription: "s" });
+    const show = async (name) => {
+      await tab.field("Another dead-letter topic").fill(name);
+      await tab.press("Show");
+    };
+    await show("own");
+    await tab.shows(tab.region("Dead letters").getByRole("alert"), "cannot be the dead-letter topic");
+    await show(from);
+    await listsKeys(/^first second$/);
+    await tab.shows(".dead-letter", "Attempts unknown · last consumer unknown");
+    await tab.page.locator(".dead-letter").last().getByRole("button", { name: "Redrive" }).click();
+    await tab.press("Redrive");
+    await listsKeys(/^first$/);
+    await tab.press("Redrive…");
+    await tab.confirm("Redrive", "Returning 1 dead letter to s.");
+    await eventually(async () => assert.equal((await admin("GET", `${TOPICS}/own/stats`)).subscriptions.s.msgBacklog, 2));
+  });
+});
+
 describe("with authentication and authorization", { timeout: 500_000 }, () => {
   const key = randomBytes(32);
   const tokenOf = (sub, secret = key) => {
@@ -517,7 +750,7 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await assert.rejects(rest(broker.web, tokenOf("ours-admin"))("GET", "/hulse/cluster"), /401/);
     await tab.page.reload();
     await tab.go("overview", { namespace: "ours/b" });
-    await tab.shows(tab.region("Subscriptions"), /Consumers s ours\/b\/t 0 – 0 0$/);
+    await tab.shows(tab.region("Subscriptions"), /Dead letters s ours\/b\/t 0 – 0 0 0$/);
     assert.equal(await tab.region("Brokers").count(), 0);
     await tab.go("tenants");
     await tab.shows("main", /^Tenants Tenant Admin roles Clusters ours ours-admin standalone ?$/);
@@ -555,9 +788,35 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     };
     await offers(/^Explain$/);
     await admin("POST", "namespaces/ours/b/permissions/writer", ["consume"]);
-    await offers(/^Pause… .* Delete… Explain Refresh Search$/);
+    await offers(/^Pause delivery… .* Delete… Explain Refresh Search Show/);
     await admin("POST", "namespaces/ours/b/permissions/subscription/s", ["other"]);
     await offers(/^Explain$/);
+    await tab.press("Sign out");
+  });
+
+  it("says which grant the dead letters and their policy need, and shows the rest of the page", async () => {
+    const [topic, path] = ["persistent://ours/a/jobs", "persistent/ours/a/jobs"];
+    await admin("PUT", `${path}/subscription/s`);
+    await admin("PUT", `${path}/subscription/s/properties`, { "hulse.dead-letter.max-deliveries": "1" });
+    await admin("POST", `/hulse/publish/${path}`, { payload: base64("secret") });
+    await rejectMessages(broker, { topic, count: 1, token: tokenOf("root") });
+    await admin("POST", `${path}/permissions/reader`, ["consume"]);
+    await tab.go("subscription", { topic, subscription: "s" });
+    await signIn(tokenOf("reader"));
+    await tab.shows(tab.region("Dead letters"), /Your role may not read these dead letters\. .*jobs-s-DLQ/);
+    await tab.shows(tab.region("Retry policy"), /Maximum deliveries 1 .* Set by root/);
+    await tab.shows(tab.region("Consumers"), "No consumer is connected.");
+    assert.deepEqual(await tab.page.getByRole("alert").allInnerTexts(), []);
+    await tab.screenshot("dead-letters-denied");
+    await tab.press("Edit policy…");
+    await tab.press("Review");
+    await tab.press("Save");
+    await tab.shows("dialog [role=alert]", "jobs-s-DLQ");
+    await tab.page.keyboard.press("Escape");
+
+    await admin("POST", `${path}-s-DLQ/permissions/reader`, ["consume"]);
+    await tab.shows(tab.region("Dead letters"), /Returning or discarding them needs the permission to produce .* secret/);
+    assert.equal(await tab.page.getByRole("button", { name: "Redrive" }).count(), 0);
     await tab.press("Sign out");
   });
 

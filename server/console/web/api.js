@@ -12,7 +12,8 @@ import { pathOf, subscriptionPath } from "./names.js";
 /** @typedef {{type: string, msgBacklog: number, msgOutCounter: number, isDurable: boolean, paused?: boolean, activeConsumerName?: string, nonContiguousDeletedMessagesRanges: number, consumers: ConsumerStats[]}} SubscriptionStats */
 /** @typedef {{id: string, firstMessage: string, owner: string | null, ageMillis: number | null, timeoutMillis: number | null}} Transaction */
 /** @typedef {{msgInCounter: number, msgOutCounter: number, storageSize: number, backlogSize: number, ownerBroker?: string, oldestTransaction?: Transaction, publishers: ProducerStats[], subscriptions: Record<string, SubscriptionStats>, partitions?: Record<string, TopicStats>}} TopicStats */
-/** @typedef {{rateIn: number, rateOut: number, throughputIn: number, throughputOut: number, ackRate: number, lag: number, oldestAgeMillis: number | null, storageBytes: number, producers: number, consumers: number, stalled: boolean}} Figures */
+/** @typedef {{deadLetters?: number, deadLetterRate?: number, oldestDeadLetterAgeMillis?: number | null}} DeadLetterFigures Absent if there are none. */
+/** @typedef {DeadLetterFigures & {rateIn: number, rateOut: number, throughputIn: number, throughputOut: number, ackRate: number, lag: number, oldestAgeMillis: number | null, storageBytes: number, producers: number, consumers: number, stalled: boolean}} Figures */
 /** @typedef {Figures & {topic: string, name: string, address: string, client: string, broker: string}} Row Only the names that apply are set. */
 /** @typedef {{count: number, rows: Row[]}} Rows */
 /** @typedef {{id: string, version: string, uptimeSeconds: number | null, cpuPercent: number | null, memoryBytes: number | null, memoryLimitBytes: number | null, diskFreeBytes: number | null, diskTotalBytes: number | null, connections: number, loadedTopics: number, rateIn: number, rateOut: number}} Resources */

@@ -1,8 +1,8 @@
-// Resets or pauses a subscription, skips or releases its messages, and returns its dead letters.
+// Resets or pauses a subscription, and skips or releases its messages.
 
 import { post } from "./api.js";
 import { openChange } from "./dialog.js";
-import { definitions, field, h, reasonOf, select } from "./dom.js";
+import { choice, definitions, h, reasonOf } from "./dom.js";
 import { counted, time } from "./format.js";
 import { idPattern, parseTopic, partitionNames, subscriptionPath } from "./names.js";
 
@@ -15,30 +15,19 @@ const REPEATED = "Later messages are delivered again, also those that were ackno
  * @param {Cursor} cursor
  * @param {string} change
  * @param {string} warning
+ * @param {[string, import("./dom.js").Child][]} details
  */
-function summary({ topic, partitions, subscription }, change, warning) {
+export function summary({ topic, partitions, subscription }, change, warning, details = []) {
   return [
     definitions("facts", [
       ["Topic", partitions > 0 ? `${topic.name} (${counted(partitions, "partition")})` : topic.name],
       ["Subscription", subscription],
       ["Change", change],
+      ...details,
     ]),
     h("p", { class: "warning" }, warning,
       subscription === "__compaction" && " Compaction uses this subscription: the compacted view can become wrong."),
   ];
-}
-
-/**
- * A choice, and the inputs that belong to some of its values.
- * @param {string} label
- * @param {[string, string, HTMLInputElement?, string?][]} choices Value, label, input and its label.
- */
-function choice(label, choices) {
-  const chosen = select(choices.map(([value, text]) => [value, text]), { change: () => update() });
-  const inputs = choices.flatMap(([value, , input, name]) => (input && name ? [{ value, input, row: field(name, input) }] : []));
-  const update = () => inputs.forEach(({ value, input, row }) => (row.hidden = input.disabled = value !== chosen.value));
-  update();
-  return { chosen, fields: [field(label, chosen), ...inputs.map(({ row }) => row)] };
 }
 
 /**
@@ -86,7 +75,7 @@ export function openReset(cursor) {
  * @param {string} action
  * @param {Record<string, string>} query
  */
-function control({ topic, subscription }, action, query = {}) {
+export function control({ topic, subscription }, action, query = {}) {
   return post(`hulse/control/${subscriptionPath(topic, subscription)}/${action}?${new URLSearchParams(query)}`);
 }
 
@@ -103,7 +92,7 @@ export function openPause(cursor, isPaused) {
   const [verb, warning] = isPaused
     ? ["Resume", "Its consumers receive the backlog."]
     : ["Pause", "Its consumers stay connected and may acknowledge, but receive nothing. The backlog grows."];
-  openChange(`${verb} subscription`, verb, [], () => ({
+  openChange(`${verb} delivery`, verb, [], () => ({
     summary: summary(cursor, verb, warning),
     run: () => control(cursor, verb.toLowerCase()).then(() => `${verb}d ${cursor.subscription}.`),
   }));
@@ -119,18 +108,6 @@ export function openRelease(cursor) {
     return {
       summary: summary(cursor, `Release ${what}`, "Released messages are delivered now, before their time. A batch is released whole."),
       run: () => control(cursor, "release", message === false ? {} : { message }).then(() => `Released ${what} of ${cursor.subscription}.`),
-    };
-  });
-}
-
-/** @param {Cursor} cursor */
-export function openRedrive(cursor) {
-  const input = h("input", { placeholder: "That of the subscription" });
-  openChange("Return dead letters", "Redrive", [field("Dead-letter topic", input)], () => {
-    const from = input.value.trim() && parseTopic(input.value.trim()).name;
-    return {
-      summary: summary(cursor, `Return the dead letters${from && ` from ${from}`}`, "They are published again, for this subscription alone."),
-      run: () => control(cursor, "redrive", from ? { from } : {}).then(() => `Returning the dead letters to ${cursor.subscription}.`),
     };
   });
 }

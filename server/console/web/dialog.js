@@ -1,7 +1,7 @@
 // The dialog of every change: a form, then a summary to confirm.
 
 import { session } from "./api.js";
-import { button, failure, fill, h, submitting } from "./dom.js";
+import { button, failure, fill, h, note, submitting } from "./dom.js";
 import { refresh } from "./poll.js";
 
 /** @typedef {import("./dom.js").Child} Child */
@@ -18,18 +18,23 @@ session.addEventListener("warning", (event) => (warning = ` The broker warns: ${
  * @param {string} title
  * @param {string} verb The label of the button that confirms.
  * @param {Child[]} fields Without any, the dialog starts at the summary.
- * @param {() => Change} prepare Reads the fields, and throws if they are invalid.
+ * @param {() => Change | Promise<Change>} prepare Reads the fields, and throws if they are invalid. It may ask the broker, but changes nothing.
  */
 export function openChange(title, verb, fields, prepare) {
   const [body, errors] = [h("div"), h("div")];
   /** @type {HTMLDialogElement} */
   const dialog = h("dialog", { "aria-label": title, close: () => dialog.remove() }, h("h2", {}, title), errors, body);
-  const review = () => {
+  let isReviewing = false;
+  const review = async () => {
+    if (isReviewing) return;
+    isReviewing = true;
+    fill(errors, note("Checking…"));
     try {
-      confirm(prepare());
+      confirm(await prepare());
     } catch (error) {
       fill(errors, failure(error));
     }
+    isReviewing = false;
   };
   const form = h("form", { submit: submitting(review) }, ...fields,
     h("div", { class: "controls end" }, button("Cancel", () => dialog.close()), h("button", { class: "primary" }, "Review")));

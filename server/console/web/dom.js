@@ -147,6 +147,19 @@ export function select(choices, attributes = {}) {
 }
 
 /**
+ * A choice, and the inputs that belong to some of its values.
+ * @param {string} label
+ * @param {[string, string, HTMLInputElement?, string?][]} choices Value, label, input and its label.
+ */
+export function choice(label, choices) {
+  const chosen = select(choices.map(([value, text]) => [value, text]), { change: () => update() });
+  const inputs = choices.flatMap(([value, , input, name]) => (input && name ? [{ value, input, row: field(name, input) }] : []));
+  const update = () => inputs.forEach(({ value, input, row }) => (row.hidden = input.disabled = value !== chosen.value));
+  update();
+  return { chosen, fields: [field(label, chosen), ...inputs.map(({ row }) => row)] };
+}
+
+/**
  * @param {string} label
  * @param {() => unknown} click
  * @param {"primary" | "danger"} [kind]

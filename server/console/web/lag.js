@@ -1,10 +1,12 @@
-// The lag of subscriptions, in messages, over all partitions of a topic.
+// The lag and the waiting dead letters of subscriptions, in messages, over all partitions of a topic.
 
 import { get } from "./api.js";
 
 const SUMMED = /** @type {const} */ (["messages", "deliverable", "delayed", "resting", "inFlight", "guessed", "publishRate", "drainRate"]);
+const SUMMED_IF_PRESENT = /** @type {const} */ (["deadLetters", "deadLetterRate"]);
+const AGES = /** @type {const} */ (["oldestAgeMillis", "oldestDeadLetterAgeMillis"]);
 
-/** @typedef {Record<typeof SUMMED[number], number> & {subscription: string, oldestAgeMillis: number | null, stalled: boolean}} Lag */
+/** @typedef {Record<typeof SUMMED[number], number> & import("./api.js").DeadLetterFigures & {subscription: string, oldestAgeMillis: number | null, stalled: boolean}} Lag */
 
 /**
  * @param {import("./names.js").Topic} topic
@@ -23,8 +25,12 @@ export async function lagOf(topic, signal, subscription) {
       continue;
     }
     for (const name of SUMMED) total[name] += row[name];
+    for (const name of SUMMED_IF_PRESENT) total[name] = (total[name] ?? 0) + (row[name] ?? 0);
     total.stalled ||= row.stalled;
-    if (row.oldestAgeMillis !== null) total.oldestAgeMillis = Math.max(total.oldestAgeMillis ?? 0, row.oldestAgeMillis);
+    for (const name of AGES) {
+      const age = row[name];
+      if (typeof age === "number") total[name] = Math.max(total[name] ?? 0, age);
+    }
   }
   return totals;
 }

@@ -44,7 +44,7 @@ let identity;
 let refusal;
 let visit = new AbortController();
 
-const pause = button("Pause", () => fill(pause, togglePause() ? "Resume" : "Pause"));
+const updates = button("Stop updates", () => fill(updates, togglePause() ? "Start updates" : "Stop updates"));
 
 function toggleTheme() {
   const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
@@ -74,7 +74,7 @@ function showHeader(page) {
       identity?.superuser && !identity.standalone && link("cluster", "Cluster"),
       link("recording", "Recording")),
     identity && h("span", { class: "who" }, [identity.cluster, identity.role].filter(Boolean).join(" · ")),
-    identity && pause,
+    identity && updates,
     button("Theme", toggleTheme),
     identity?.role ? button(isSignedIn() ? "Sign out" : "Sign in", () => forget()) : null);
 }

@@ -1,125 +1,21 @@
-// Peeks at the messages of a topic or subscription, and decodes them by their schema versions.
+// Lists and searches the messages of a topic or subscription.
 
 import { ApiError, get, isDenial } from "./api.js";
-import { fromBase64, hexDump, textOrBytes } from "./bytes.js";
-import { badge, button, definitions, failure, fill, h, note, reasonOf, section, select, submitting } from "./dom.js";
-import { counted, number, size, time } from "./format.js";
-import { Raw, prettyOrPlain, stringify } from "./json.js";
+import { button, failure, fill, h, note, section, select, submitting } from "./dom.js";
+import { counted, number } from "./format.js";
+import { contentOf, decoderOf, messageRow } from "./message.js";
 import { idPattern, messageId, parseTopic, partitionNames, subscriptionPath } from "./names.js";
 import { merge, peekUnacknowledged } from "./peek.js";
 import { refreshes } from "./poll.js";
-import { codecOf } from "./schema.js";
 import { search } from "./search.js";
 
-/** @typedef {{key: string | null, keyIsBase64: boolean, properties: Record<string, string>, eventTime: number | null, size: number, payload: string | null}} Message */
-/**
- * @typedef {object} Entry Only `id` and `messages` are set if its metadata cannot be read.
- * @property {string} id
- * @property {Message[]} messages
- * @property {string} [error]
- * @property {string} producer
- * @property {number} publishTime
- * @property {number | null} deliverAt
- * @property {number | null} [schemaVersion]
- * @property {number | null} batchSize
- * @property {number | null} chunkId
- * @property {number | null} chunks
- * @property {number | null} markerType
- * @property {string | null} replicatedFrom
- * @property {string} compression
- * @property {boolean} encrypted
- * @property {string} [txnId]
- * @property {"open" | "aborted" | "held-back" | null} [txnState]
- */
-/** @typedef {{label: string, codec: import("./schema.js").Codec}} Decoder */
+/** @typedef {import("./message.js").Entry} Entry */
 
 const [FIRST_ROWS, MORE_ROWS] = [10, 50];
 /** The most partitions that are read as one list. */
 const MERGED_MAX = 64;
-const PREVIEW_CHARACTERS = 200;
 /** A page of large batches can have thousands. */
 const MATCHES_SHOWN = 200;
-
-/**
- * The decoded value, or the bytes with the reason why they are not decoded.
- * @param {Entry} entry
- * @param {Message} message
- * @param {Uint8Array | null} payload
- * @param {Decoder | undefined} decoder
- * @returns {{value: unknown, problem?: string}}
- */
-function decode(entry, message, payload, decoder) {
-  if (payload === null) return { value: null };
-  const undecoded = (/** @type {string} */ problem) => ({ value: textOrBytes(payload), problem });
-  if (entry.encrypted) return undecoded("The payload is encrypted.");
-  if ((entry.chunks ?? 1) > 1) return undecoded(`This is chunk ${(entry.chunkId ?? 0) + 1} of ${entry.chunks}; only a consumer can join them.`);
-  if (payload.length < message.size) return undecoded(`Only the first ${size(payload.length)} are shown, and not decoded.`);
-  try {
-    const key = message.key !== null && message.keyIsBase64 ? fromBase64(message.key) : null;
-    return { value: decoder ? decoder.codec.decode(payload, key) : textOrBytes(payload) };
-  } catch (error) {
-    return undecoded(`The payload cannot be decoded as ${decoder?.label}: ${reasonOf(error)}`);
-  }
-}
-
-/**
- * @param {Entry} entry
- * @param {number} index
- * @param {Decoder | undefined} decoder
- */
-function contentOf(entry, index, decoder) {
-  const message = entry.messages[index];
-  const payload = message.payload === null ? null : fromBase64(message.payload);
-  const { value, problem } = decode(entry, message, payload, decoder);
-  const text = (/** @type {boolean} */ isPretty) => {
-    if (typeof value === "string") return isPretty && !decoder ? prettyOrPlain(value) : value;
-    return value instanceof Raw ? value.text : stringify(value, isPretty);
-  };
-  return { message, payload, problem, text };
-}
-
-/**
- * @param {Entry} entry
- * @param {number} index
- * @param {Decoder | undefined} decoder
- * @param {import("./search.js").Cursor} cursor
- */
-function messageRow(entry, index, decoder, { topic, label }) {
-  const id = messageId(topic, entry.id, entry.batchSize === null ? -1 : index);
-  if (index < 0) return h("p", { class: "warning" }, `Entry ${id}: ${entry.error}`);
-  const { message, payload, problem, text } = contentOf(entry, index, decoder);
-  const properties = Object.entries(message.properties);
-  const body = () => h("div", { class: "detail" },
-    problem ? h("p", { class: "warning" }, problem) : null,
-    h("pre", { class: "value" }, text(true)),
-    definitions("facts", [
-      ["Key", message.key === null ? null : `${message.key}${message.keyIsBase64 ? " (Base64)" : ""}`],
-      ["Properties", properties.length > 0 && h("pre", {}, properties.map(([name, one]) => `${name}=${one}`).join("\n"))],
-      ["Published", time(entry.publishTime)],
-      ["Producer", entry.producer],
-      ["Transaction", entry.txnId],
-      ["Event time", message.eventTime === null ? null : time(message.eventTime)],
-      ["Deliver at", entry.deliverAt === null ? null : time(entry.deliverAt)],
-      ["Replicated from", entry.replicatedFrom],
-      ["Schema", decoder?.label],
-      ["Compression", entry.compression !== "NONE" && entry.compression],
-      ["Size", size(message.size)],
-      ["Bytes", payload && payload.length > 0 && hexDump(payload)],
-    ]));
-  /** @type {HTMLDetailsElement} */
-  const row = h("details", { class: "message", toggle: () => row.children.length === 1 && row.append(body()) },
-    h("summary", {},
-      h("code", { class: "id" }, id),
-      h("time", {}, time(entry.publishTime)),
-      h("span", { class: "key" }, message.key?.slice(0, PREVIEW_CHARACTERS)),
-      h("code", { class: "preview" },
-        label ? badge(label) : null,
-        entry.txnState ? badge(entry.txnState, entry.txnState === "aborted" ? "bad" : "warn") : null,
-        problem ? badge("not decoded", "warn") : null,
-        entry.markerType !== null && badge("marker"),
-        text(false).slice(0, PREVIEW_CHARACTERS))));
-  return row;
-}
 
 /**
  * The partitions to choose from, as `FIRST-LAST`: those that are read together, and then each.
@@ -130,19 +26,6 @@ function partitionChoices(count) {
   const spans = (/** @type {number} */ width) => Array.from({ length: Math.ceil(count / width) }, (_, at) => [at * width, Math.min(count, (at + 1) * width) - 1]);
   return [...spans(MERGED_MAX).filter(([first, last]) => first < last), ...spans(1)].map(([first, last]) =>
     [`${first}-${last}`, first === last ? `Partition ${first}` : count <= MERGED_MAX ? "All partitions" : `Partitions ${first}–${last}`]);
-}
-
-/**
- * Fetches a schema version. If that fails, so does decoding.
- * @param {import("./names.js").Topic} topic
- * @param {number} version
- * @param {AbortSignal} signal
- * @returns {Promise<Decoder>}
- */
-function decoderOf(topic, version, signal) {
-  return get(`admin/v2/schemas/${topic.path}/schema/${version}`, signal).then(
-    (schema) => ({ label: `${schema.type}, version ${version}`, codec: codecOf(schema) }),
-    (error) => ({ label: `schema version ${version}`, codec: { decode() { throw error; } } }));
 }
 
 /**
@@ -163,7 +46,7 @@ export function messagesSection(topic, partitions, subscription, mayRead, signal
   const from = h("input", { "aria-label": "Start at", size: 17, placeholder: "From message id" });
   const [rows, footer] = [h("div", {}, note("Reading…")), h("div", { class: "controls" })];
   const text = h("input", { type: "search", required: true, "aria-label": "Text to search for", placeholder: "Key, property or value" });
-  /** @type {Map<unknown, Decoder>} */
+  /** @type {Map<unknown, import("./message.js").Decoder>} */
   const decoders = new Map();
   let [current, isSearch] = [new AbortController(), false];
 
@@ -190,7 +73,8 @@ export function messagesSection(topic, partitions, subscription, mayRead, signal
     fill(footer, controls);
     if (hadFocus) ((isSearch ? null : footer.querySelector("button")) ?? rows.querySelector("summary"))?.focus({ preventScroll: !isSearch });
   };
-  const rowOf = (/** @type {import("./search.js").Match} */ { cursor, entry, index }) => messageRow(entry, index, decoders.get(entry.schemaVersion), cursor);
+  const rowOf = (/** @type {import("./search.js").Match} */ { cursor, entry, index }) =>
+    messageRow(entry, index, decoders.get(entry.schemaVersion), messageId(cursor.topic, entry.id, entry.batchSize === null ? -1 : index), cursor.label);
   const peek = () => {
     const [first, last] = partition.value.split("-").map(Number);
     // An id names a message of one partition.

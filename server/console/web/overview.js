@@ -2,6 +2,7 @@
 
 import { overviewOf } from "./api.js";
 import { Chart } from "./chart.js";
+import { deadLetterFigures } from "./dead-letter-figures.js";
 import { badge, definitions, h, heading, note, patch, section } from "./dom.js";
 import { counted, duration, number, size, sum } from "./format.js";
 import { followHistory } from "./history.js";
@@ -36,12 +37,13 @@ function problemsOf({ problems, stalled }) {
   if (problems.length + stalled.count === 0) return h("p", { class: "good" }, "Nothing needs attention.");
   return [
     ...problems.map(({ blocksWrites, message }) => h("p", { class: blocksWrites ? "failure" : "warning" }, blocksWrites && "Publishing is blocked: ", message)),
-    stalled.count > 0 && table(["Stalled subscription", "Topic", "#Lag (messages)", "#Oldest", "#Consumers"], stalled.rows, (row) => [
+    stalled.count > 0 && table(["Stalled subscription", "Topic", "#Lag (messages)", "#Oldest", "#Consumers", "#Dead letters"], stalled.rows, (row) => [
       [subscriptionLink(row.topic, row.name), badge("stalled", "bad")],
       topicLink(row.topic, shortName(row.topic)),
       number(row.lag),
       duration(row.oldestAgeMillis),
       number(row.consumers),
+      deadLetterFigures(row),
     ], ""),
     omitted(stalled, "stalled subscription"),
   ];
@@ -84,7 +86,7 @@ function topicCells(row) {
 /** @param {Row} row */
 function subscriptionCells(row) {
   const name = [subscriptionLink(row.topic, row.name), row.stalled && badge("stalled", "bad"), h("div", { class: "aside" }, shortName(row.topic))];
-  return [name, number(row.lag), duration(row.oldestAgeMillis), number(row.ackRate), number(row.consumers)];
+  return [name, number(row.lag), duration(row.oldestAgeMillis), number(row.ackRate), number(row.consumers), deadLetterFigures(row)];
 }
 
 /** @param {import("./api.js").Visit} visit */
@@ -95,7 +97,8 @@ export async function overviewPage(visit) {
   const problems = h("div", {}, note("Measuring…"));
   const [rateChart, lagChart] = [new Chart("Messages per second"), new Chart("Lag in messages")];
   const topics = new RankedTable([["Topic", "name"], ["#Lag", "lag"], ["#In/s", "rateIn"], ["#Out/s", "rateOut"], ["#Storage", "storageBytes"]], "rateIn", refresh);
-  const subscriptions = new RankedTable([["Subscription", "name"], ["#Lag", "lag"], ["#Oldest", "oldestAgeMillis"], ["#Acks/s", "ackRate"], ["#Consumers", "consumers"]], "lag", refresh);
+  const subscriptions = new RankedTable([["Subscription", "name"], ["#Lag", "lag"], ["#Oldest", "oldestAgeMillis"], ["#Acks/s", "ackRate"],
+    ["#Consumers", "consumers"], ["#Dead letters"]], "lag", refresh);
   rateChart.element.append(followHistory(namespace && pathOf(...namespace.split("/")), visit.signal, (past) => {
     rateChart.backfill([["Published", past("rateIn")], ["Delivered", past("rateOut")], ["Acknowledged", past("ackRate")]]);
     lagChart.backfill([["All subscriptions", past("lag")]]);

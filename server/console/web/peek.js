@@ -3,7 +3,7 @@
 import { mapConcurrently } from "./api.js";
 import { parseTopic } from "./names.js";
 
-/** @typedef {import("./messages.js").Entry} Entry */
+/** @typedef {import("./message.js").Entry} Entry */
 /** @typedef {import("./search.js").Cursor} Cursor */
 /** @typedef {{entries: Entry[], next: string | null}} Page */
 /** @typedef {(cursor: Cursor) => Promise<Page>} Peek */

@@ -1,6 +1,6 @@
 // Searches stored messages by peeking at a bounded number of them.
 
-/** @typedef {import("./messages.js").Entry} Entry */
+/** @typedef {import("./message.js").Entry} Entry */
 /** @typedef {{topic: string, path: string, label: string, query: Record<string, string>}} Cursor Where a partition's search goes on. */
 /** @typedef {{cursor: Cursor, entry: Entry, index: number}} Match */
 

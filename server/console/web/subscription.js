@@ -1,17 +1,20 @@
-// One subscription: why it waits, its lag, consumers, ack holes and unacknowledged messages.
+// One subscription: why it waits, its lag, consumers, ack holes, unacknowledged messages and dead letters.
 
 import { ackHoles } from "./ack-holes.js";
 import { consumersOf, get, mayConsume, mayProduce, own, partitionCount, partsOf, stats } from "./api.js";
 import { Chart } from "./chart.js";
-import { openPause, openRedrive, openRelease, openReset, openSkip } from "./cursor.js";
+import { openPause, openRelease, openReset, openSkip } from "./cursor.js";
+import { deadLetterFigures } from "./dead-letter-figures.js";
+import { deadLettersSection } from "./dead-letters.js";
 import { badge, button, definitions, failure, h, heading, note, patch, section } from "./dom.js";
 import { duration, number, sum } from "./format.js";
 import { followHistory } from "./history.js";
 import { lagOf } from "./lag.js";
 import { openDeleteSubscription } from "./manage.js";
 import { messagesSection } from "./messages.js";
-import { localName, parentName, parseTopic, partitionRanges, subscriptionLink, topicLink, trailOf } from "./names.js";
+import { localName, parseTopic, partitionRanges, subscriptionLink, topicLink, trailOf } from "./names.js";
 import { Rates, poll } from "./poll.js";
+import { retryPolicySection } from "./retry-policy.js";
 import { table } from "./table.js";
 import { transactionsSection } from "./transactions.js";
 import { whySection } from "./why.js";
@@ -79,13 +82,14 @@ export async function subscriptionPage({ query, signal, identity }) {
   let type;
   let isPaused = false;
   const cursor = { topic, partitions, subscription: name };
-  const pause = button("Pause…", () => openPause(cursor, isPaused));
+  const pause = button("Pause delivery…", () => openPause(cursor, isPaused));
   const showTiles = () => patch(tiles, definitions("tiles", [
     ["Type", [type ?? "–", isPaused && badge("paused", "warn")]],
     ["Lag (messages)", lag ? `${lag.guessed > 0 ? "about " : ""}${number(lag.messages)}` : "–"],
     ["In flight", number(lag?.inFlight)],
     ["Oldest", duration(lag?.oldestAgeMillis)],
     ["Time to catch up", lag?.stalled ? badge("stalled", "bad") : lag ? timeToDrain(lag) : "–"],
+    ["Dead letters", deadLetterFigures(lag)],
   ]));
   showTiles();
 
@@ -99,7 +103,7 @@ export async function subscriptionPage({ query, signal, identity }) {
     const { found, total } = await read();
     type = total.type === "None" ? undefined : total.type;
     isPaused = total.paused === true;
-    pause.textContent = isPaused ? "Resume…" : "Pause…";
+    pause.textContent = isPaused ? "Resume delivery…" : "Pause delivery…";
     showTiles();
     rateChart.add([["Published", rates.of("in", found.msgInCounter)], ["Delivered", rates.of("out", total.msgOutCounter)], ["Acknowledged", lag?.drainRate]]);
     const parts = partsOf(topic.name, found).flatMap(([partition, { subscriptions }]) => {
@@ -133,7 +137,6 @@ export async function subscriptionPage({ query, signal, identity }) {
         button("Reset…", () => openReset(cursor)),
         button("Skip…", () => openSkip(cursor)),
         button("Release…", () => openRelease(cursor)),
-        isProducer && !parentName(topic.name) && button("Redrive…", () => openRedrive(cursor)),
       ],
       isConsumer && button("Delete…", () => read().then(({ found }) => openDeleteSubscription(topic, name, found), (error) => patch(errors, failure(error))))),
     errors,
@@ -142,6 +145,9 @@ export async function subscriptionPage({ query, signal, identity }) {
     h("div", { class: "split" },
       h("div", {}, whySection(topic, isPartitioned, name, signal), topic.isPersistent && messagesSection(topic, partitions, name, isConsumer, signal)),
       h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element)),
+    topic.isPersistent && h("div", { class: "split" },
+      h("div", {}, deadLettersSection(cursor, isConsumer, isProducer, signal)),
+      retryPolicySection(cursor, isConsumer, signal)),
     section("Consumers", consumers),
     topic.isPersistent && section("Ack holes", holeErrors, holes),
   ];

@@ -2,6 +2,7 @@
 
 import { administers, consumersOf, get, mayConsume, mayProduce, orNull, partitionCount, partsOf, producersOf, stats } from "./api.js";
 import { Chart, SERIES_MAX } from "./chart.js";
+import { deadLetterFigures } from "./dead-letter-figures.js";
 import { badge, button, definitions, failure, fill, h, heading, patch, section } from "./dom.js";
 import { duration, number, size, sum } from "./format.js";
 import { followHistory } from "./history.js";
@@ -24,7 +25,7 @@ import { transactionsSection } from "./transactions.js";
  * @param {Map<string, Lag>} lags
  */
 function subscriptionsTable(topic, found, lags) {
-  const headings = ["Subscription", "Type", "#Consumers", "#Lag (messages)", "#In flight", "#Oldest", "#Acks/s", "#Ack holes"];
+  const headings = ["Subscription", "Type", "#Consumers", "#Lag (messages)", "#In flight", "#Oldest", "#Acks/s", "#Ack holes", "#Dead letters"];
   return table(headings, Object.entries(found.subscriptions), ([name, one]) => [
     [subscriptionLink(topic, name), lags.get(name)?.stalled && badge("stalled", "bad"), !one.isDurable && badge("non-durable"), one.consumers.length === 0 && badge("no consumer", "warn")],
     one.type === "None" ? "–" : one.type,
@@ -34,6 +35,7 @@ function subscriptionsTable(topic, found, lags) {
     duration(lags.get(name)?.oldestAgeMillis),
     number(lags.get(name)?.drainRate),
     number(one.nonContiguousDeletedMessagesRanges),
+    deadLetterFigures(lags.get(name)),
   ], "This topic has no subscriptions.");
 }
 
