@@ -6,7 +6,7 @@
 
 use super::ack_plan::{AckTarget, Part};
 use super::consumer::{Consumer, Identity};
-use super::places::{Place, Places};
+use super::places::{Place, Places, entry};
 use super::rollback::Named;
 use super::rollbacks::{ConsumerRollback, Sent, stored};
 use super::{Dispatcher, TopicView};
@@ -231,6 +231,9 @@ impl Dispatcher {
         }
         let mut certain = Places::of(Place::FIRST..end);
         certain.remove_all(&own.rollback().given_back());
+        for damaged in self.damaged.before(end.position, Some(consumer)) {
+            certain.remove(entry(damaged));
+        }
         let mut ids = Vec::new();
         for (position, part) in self.unacked_among(&certain, consumer, view) {
             if part != Part::Whole || own.rollback().given_back().has_any_of(position) {

@@ -297,6 +297,23 @@ fn an_ack_of_the_last_message_that_may_be_stale_commits_only_what_is_certain() {
 }
 
 #[test]
+fn a_damaged_message_is_not_certain() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 3);
+    cluster.connect(Exclusive);
+    cluster.process_to(sent[0], false);
+    cluster.nack_all();
+    cluster.advance(A, 1000);
+    let report = TopicCommand::ChecksumMismatch {
+        consumer_id: 2,
+        positions: vec![sent[1]],
+    };
+    cluster.send(A, report);
+    assert_eq!(cluster.process_to(sent[2], true).0, None);
+    assert_eq!(cluster.backlog_of("sub"), 2);
+}
+
+#[test]
 fn an_abort_returns_no_plain_index_acks_although_the_broker_ignores_them() {
     for (kind, are_plain_first) in [(Shared, true), (Shared, false), (Exclusive, false)] {
         let mut cluster = cluster_with(A, |settings| settings.batch_index_acks = false);
