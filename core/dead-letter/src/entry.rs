@@ -14,6 +14,7 @@ use hulse_pulsar_wire::dead_letter::{Origin, Property, UserFields, encode_entry}
 use hulse_pulsar_wire::frame::max_entry_size;
 use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata};
+use hulse_pulsar_wire::replication::SOURCE_POSITION_PROPERTY;
 
 const ORIGIN_ID: &str = "ORIGIN_MESSAGE_ID";
 /// The same, under the name that older libraries use.
@@ -66,6 +67,9 @@ pub(crate) fn copies_of(
     let mut copies = Vec::new();
     for mut message in std::mem::take(&mut contents.messages) {
         let mut route = route_by_key(&message).unwrap_or(request.entry.position.entry as u32);
+        // Like `replicated_from`, it describes a replica, and the copy is none.
+        let properties = &mut message.fields.properties;
+        properties.retain(|pair| pair.key != SOURCE_POSITION_PROPERTY);
         let mut origin = None;
         if request.is_redrive {
             let partition = source_of(&contents, &message).and_then(|topic| topic.partition());

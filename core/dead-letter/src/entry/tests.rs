@@ -331,6 +331,14 @@ fn a_returned_message_has_the_properties_that_it_had_at_first() {
 
 /// Go and C++ send such keys and properties.
 #[test]
+fn the_copy_of_a_replica_has_no_source_position() {
+    let replica = with_properties(&[("__MSG_PROP_REPL_SOURCE_POSITION", "1:2"), ("a", "b")]);
+    let dead_letter = entries_for(replica, None).remove(0);
+    let (metadata, _) = read(&returned(dead_letter.entry).remove(0));
+    assert_eq!(metadata.properties, [pair("a", "b")]);
+}
+
+#[test]
 fn bytes_that_are_not_text_survive() {
     let fields = UserFields {
         properties: vec![Property {

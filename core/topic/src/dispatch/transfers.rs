@@ -33,10 +33,12 @@ impl Dispatcher {
 
     /// Whether a message goes to the dead-letter topic instead of a consumer.
     pub(super) fn is_exhausted(&self, position: Position, row: &Row) -> bool {
-        let is_over_limit = self
-            .policy()
-            .is_some_and(|policy| policy.is_exhausted(row.redeliveries));
-        is_over_limit && self.mode.is_shared() && !self.cursor.is_held(position)
+        self.is_over_limit(row) && !self.cursor.is_held(position)
+    }
+
+    pub(super) fn is_over_limit(&self, row: &Row) -> bool {
+        let is_exhausted = |policy: &RetryPolicy| policy.is_exhausted(row.redeliveries);
+        self.mode.is_shared() && self.policy().is_some_and(is_exhausted)
     }
 
     /// Queues a message whose copy was not stored, or gives it back if the policy has changed.

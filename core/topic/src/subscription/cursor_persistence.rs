@@ -250,6 +250,8 @@ impl Subscription {
         if self.is_halted() {
             return;
         }
+        // Consumers must not wait for the backoff of an earlier write.
+        let is_urgent = self.is_delivery_waiting();
         let persistence = &mut self.persistence;
         let acked_just_now = std::mem::take(&mut persistence.acked_just_now);
         if persistence.in_flight.is_some() {
@@ -263,7 +265,7 @@ impl Subscription {
             return;
         }
         let now = ctx.now.instant;
-        if persistence.retry_at.is_some_and(|at| at > now) {
+        if persistence.retry_at.is_some_and(|at| at > now) && !is_urgent {
             return;
         }
         persistence.retry_at = None;
@@ -276,7 +278,7 @@ impl Subscription {
         } else {
             now
         };
-        if due_at > soon && persistence.waiting.is_empty() && !persistence.flushing {
+        if due_at > soon && persistence.waiting.is_empty() && !persistence.flushing && !is_urgent {
             return;
         }
         let Some(record) = self.dispatcher.take_cursor_record(view.entry_ranges) else {

@@ -74,7 +74,10 @@ impl Model {
                     .any(|expected| expected.held.contains_key(position));
                 assert!(
                     held || !can_receive,
-                    "{position} waits although a consumer has permits"
+                    "{position} waits although a consumer has permits: {:?}",
+                    self.fixture
+                        .topic
+                        .why("sub", Some(*position), self.fixture.now())
                 );
             } else if let Some(active) = active
                 && self.is_settled()

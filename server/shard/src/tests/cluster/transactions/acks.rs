@@ -367,9 +367,9 @@ fn neither_a_held_nor_an_aborted_message_becomes_a_dead_letter() {
         &[(batch, Some(0b10))],
         BatchSize::Exact(2),
     );
-    assert_eq!(ack_sets(&cluster.nack_all()), [[0b10]]);
-    cluster.end(held, true);
-    cluster.nack_all();
+    assert_eq!(cluster.nack_all(), [], "it has had its only delivery");
+    assert!(cluster.why(batch).contains(&held.to_string()));
+    assert_eq!(cluster.end(held, true), []);
     cluster.topic = TopicName::parse("t-sub-DLQ").unwrap();
     assert_eq!(cluster.consume(A).len(), 1);
 }
