@@ -29,7 +29,6 @@ impl Model {
                 .range((acked.start, 0)..(acked.end, 0))
                 .map(|(_, id)| *id),
         );
-        let has_dead_letters = settings.has_dead_letters;
         for id in passed {
             if self.progress(subscription, id).is_judged {
                 continue;
@@ -40,7 +39,7 @@ impl Model {
                 continue;
             }
             // A dead letter is seen only later.
-            let may_be_moved = has_dead_letters && self.progress(subscription, id).is_rejected;
+            let may_be_moved = self.may_be_moved(subscription, id);
             // The position may be from before a rewind, also that of a former owner.
             let rewound_at = self.progress(subscription, id).rewound_at;
             let is_outdated = rewound_at > asked_at
@@ -55,11 +54,10 @@ impl Model {
     /// Whether nothing can have taken a message out of a subscription's backlog.
     pub(crate) fn is_in_backlog(&self, subscription: usize, id: MessageId) -> bool {
         let state = &self.subscriptions[subscription];
-        let is_untouched = state.messages.get(&id).is_none_or(|progress| {
-            let may_be_moved = progress.is_rejected && state.settings.has_dead_letters;
-            progress.acks.is_empty() && !may_be_moved
-        });
-        is_untouched && self.duty(subscription, id) == Duty::Owed
+        let progress = state.messages.get(&id);
+        progress.is_none_or(|progress| progress.acks.is_empty())
+            && !self.may_be_moved(subscription, id)
+            && self.duty(subscription, id) == Duty::Owed
     }
 
     /// The least and the most messages that a subscription's backlog on a log can hold, unless

@@ -124,9 +124,8 @@ impl Model {
     /// A consumer has got a dead letter that was returned to `addressee`.
     pub fn deliver_returned(&mut self, session: &Session, id: MessageId, addressee: &str) {
         let is_own = self.subscriptions[session.subscription].settings.name == addressee;
-        let progress = self.progress(session.subscription, id);
-        progress.has_returned = true;
-        if !progress.is_rejected || !is_own || self.redrives.is_empty() {
+        self.progress(session.subscription, id).has_returned = true;
+        if !self.may_have_failed(session.subscription, id) || !is_own || self.redrives.is_empty() {
             let text = format!(
                 "{} was returned to {addressee}",
                 self.describe(session.subscription, id)

@@ -58,8 +58,9 @@ impl Model {
         started: Duration,
     ) -> Session {
         self.see_subscription_on(subscription, log, started);
-        let sessions = &mut self.subscriptions[subscription].sessions;
-        sessions.insert(
+        let state = &mut self.subscriptions[subscription];
+        state.session_count += 1;
+        state.sessions.insert(
             started,
             Attachment {
                 log,
@@ -155,10 +156,8 @@ impl Model {
         let (subscription, log) = (session.subscription, session.log);
         let state = &self.subscriptions[subscription];
         let is_open = |id: &&MessageId| {
-            state
-                .messages
-                .get(id)
-                .is_none_or(|it| it.acks.is_empty() && !it.is_rejected)
+            state.messages.get(id).is_none_or(|it| it.acks.is_empty())
+                && !self.may_have_failed(subscription, **id)
                 && self.duty(subscription, **id) == Duty::Owed
         };
         let open = self
@@ -342,11 +341,11 @@ impl Model {
         let pending = copies.clone().find(stops).map(|(_, id)| *id);
         let is_missing = |id: &MessageId| {
             let (content, progress) = (self.messages[*id].content, state.messages.get(id));
-            let may_be_moved = state.settings.has_dead_letters;
             key.is_none_or(|key| content.key == key && content.delay.is_none())
                 && *id != delivery.id
                 && !session.seen.contains(id)
-                && progress.is_none_or(|it| it.acks.is_empty() && !(may_be_moved && it.is_rejected))
+                && progress.is_none_or(|it| it.acks.is_empty())
+                && !self.may_be_moved(subscription, *id)
         };
         let earlier = copies.map(|(_, id)| *id).chain(previous);
         let detail = || format!(", before {delivery:?}");

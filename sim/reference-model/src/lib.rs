@@ -14,7 +14,7 @@
 //! | `backlogs` | What a cursor may have passed, and how large a backlog can be |
 //! | `restores` | What a restore keeps, and what it can break |
 //! | `control` | What a pause, a skip, a release and a redrive must do |
-//! | `dead_letters` | That failures are not forgotten, and a dead letter returns once |
+//! | `dead_letters` | That failures and backoffs last, only the guilty are moved and in order, and each returns once |
 //! | `habits` | What a client library withholds, drops or acknowledges late |
 //! | `positions` | Where the latest position, the last message id and a time lie |
 //! | `schemas` | When a message may lack its schema |
@@ -42,6 +42,7 @@ mod table;
 mod transactions;
 
 pub use changes::{Answer, Disturbance, Effect, Scope};
+pub use dead_letters::Backoff;
 pub use deliveries::{DELAY_TICK, Delivery, Session};
 pub use discards::{Cursor, Discard};
 pub use duty::Tally;

@@ -19,6 +19,11 @@ const DURING_RESTORE: Known = Known::exception(
     "A broker that keeps running through a rollback lacks the newer schema versions and ledgers until `accept-restore`, and can lose what it stores meanwhile.",
 );
 
+const LINK_DROPS_SCHEMA_VERSION: Known = Known::pin(
+    "LinkDropsSchemaVersion",
+    "A broker that keeps running through a rollback denies a newer schema version, and a link then copies its messages without one.",
+);
+
 const CHUNKS_AFTER_RESTORE: Known = Known::exception(
     "ChunksAfterRestore",
     "A restore that removes a message can leave some of its chunks.",
@@ -118,8 +123,7 @@ impl Model {
         }
         let message = &self.messages[id];
         let state = &self.subscriptions[subscription];
-        let may_be_dead_letter = state.settings.has_dead_letters
-            && (state.messages.get(&id)).is_some_and(|progress| progress.is_rejected);
+        let may_be_dead_letter = self.may_be_moved(subscription, id);
         let is_table = state.settings.kind == SubscriptionKind::Table;
         for site in self.sites_of(subscription) {
             if let Some(known) = self.threat_on_route(id, site) {
@@ -141,7 +145,12 @@ impl Model {
 
     /// Explains a log's wrong order, or its early end.
     pub(crate) fn during_restore(&self, log: Log) -> Option<Known> {
-        self.restores_since(log.site, self.now)
+        self.during_restore_of(log.site)
+    }
+
+    /// Explains a wrong answer of a broker that runs on a rolled-back store.
+    pub(crate) fn during_restore_of(&self, site: usize) -> Option<Known> {
+        self.restores_since(site, self.now)
             .any(|(_, restore)| restore.losses.is_live)
             .then_some(DURING_RESTORE)
     }
@@ -167,6 +176,12 @@ impl Model {
             if newer_logs.any(|(new, _)| new.topic == log.topic && new.partition <= Some(0)) {
                 return Some(SCHEMA_AFTER_RESTORE);
             }
+        }
+        let mut earlier_sites = self
+            .restores_on_route(id, log.site, asked_at)
+            .filter(|(change, _)| change.scope.site != log.site);
+        if earlier_sites.any(|(_, restore)| restore.losses.is_live) {
+            return Some(LINK_DROPS_SCHEMA_VERSION);
         }
         self.during_restore(log)
     }

@@ -1,7 +1,7 @@
 //! What subscriptions have acknowledged, and what they are still owed.
 
 use crate::changes::Change;
-use crate::dead_letters::SeenCount;
+use crate::dead_letters::{Backoff, Rejection, SeenCount};
 use crate::{
     Answer, Delivery, Effect, Known, Log, MessageId, Model, Place, Position, Scope, Session,
 };
@@ -58,8 +58,10 @@ pub struct Subscription {
     pub has_dead_letters: bool,
     /// Whether its consumers move the dead letters themselves, and so can repeat one.
     pub has_client_dead_letters: bool,
-    /// Whether the broker delays redeliveries.
-    pub has_backoff: bool,
+    /// Whether a lost connection is a failed delivery.
+    pub counts_lost_connections: bool,
+    /// How long the broker delays redeliveries.
+    pub backoff: Option<Backoff>,
     /// Its consumers move between the regions.
     pub is_replicated: bool,
     /// It is created at the latest position, and not before this time.
@@ -76,6 +78,12 @@ pub(crate) struct SubscriptionState {
     pub messages: BTreeMap<MessageId, Progress>,
     /// The sessions that have not left of their own accord.
     pub sessions: BTreeMap<Duration, Attachment>,
+    /// How many sessions it has had in all.
+    pub session_count: usize,
+    /// The entries that have become dead letters although no application has rejected them.
+    pub unrejected_dead_letters: BTreeSet<(Log, Position)>,
+    /// The logs on which a write of its cursor has failed.
+    pub failed_saves: BTreeSet<Log>,
     pub redelivery_counts: BTreeMap<(Log, Position), SeenCount>,
     /// The cursor that knows what has been returned to it may have been deleted.
     pub has_forgotten_redrives: bool,
@@ -108,6 +116,8 @@ pub(crate) struct Attachment {
 pub(crate) struct Progress {
     pub acks: Vec<Ack>,
     pub is_rejected: bool,
+    pub first_rejection: Option<Rejection>,
+    pub last_rejection: Option<Rejection>,
     pub dead_letters: usize,
     /// When and in which site its first dead letter was seen.
     pub dead_lettered: Option<(Duration, usize)>,
@@ -147,6 +157,9 @@ impl Model {
             holds: Vec::new(),
             messages: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            session_count: 0,
+            unrejected_dead_letters: BTreeSet::new(),
+            failed_saves: BTreeSet::new(),
             redelivery_counts: BTreeMap::new(),
             has_forgotten_redrives: false,
         });
@@ -279,7 +292,7 @@ impl Model {
                 .push(ack);
             // An abort counts as a negative ack.
             if transaction.is_some() {
-                self.reject(session, delivery.place.0);
+                self.record_rejection(session, delivery.place.0, true);
             }
         }
         self.now
@@ -308,36 +321,6 @@ impl Model {
                     ack.doubt = Some(cause);
                 }
             }
-        }
-    }
-
-    /// A negative ack is sent for the entry that holds a message.
-    pub fn reject(&mut self, session: &Session, position: Position) {
-        let copies = &self.logs[&session.log].copies;
-        let ids = copies.range((position, 0)..=(position, u32::MAX));
-        for id in Vec::from_iter(ids.map(|(_, id)| *id)) {
-            self.progress(session.subscription, id).is_rejected = true;
-        }
-    }
-
-    /// The dead-letter topic has delivered a copy that it had not delivered before.
-    pub fn see_dead_letter(&mut self, subscription: usize, id: MessageId, site: usize) {
-        let now = self.now;
-        let settings = self.subscriptions[subscription].settings.clone();
-        let message = &self.messages[id];
-        let is_single = (message.places.iter()).all(|(log, _)| self.is_stored_once(id, *log));
-        let may_repeat = settings.has_client_dead_letters
-            || self.is_disturbed()
-            || !is_single
-            || self.has_moved_cursor(subscription);
-        let progress = self.progress(subscription, id);
-        progress.dead_letters += 1;
-        progress.dead_lettered.get_or_insert((now, site));
-
-        if !progress.is_rejected {
-            self.find_for("dead letter without a cause", subscription, id, "", None);
-        } else if progress.dead_letters > 1 && !may_repeat && !settings.is_replicated {
-            self.find_for("dead letter stored twice", subscription, id, "", None);
         }
     }
 

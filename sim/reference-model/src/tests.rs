@@ -1,5 +1,6 @@
 //! Each check fails on a short history, and not on its nearest correct one.
 
+mod dead_letters;
 mod excuses;
 mod pins;
 mod positions;

@@ -88,9 +88,13 @@ impl Model {
             transaction.outcome.get_or_insert((is_committed, self.now));
             return;
         }
-        let Transaction { id, outcome, .. } = *transaction;
+        let Transaction {
+            id, outcome, site, ..
+        } = *transaction;
         let text = format!("{evidence}, but transaction {number} {id:?} has {outcome:?}");
-        self.find(check, text, self.restore_fault(number));
+        // Such a coordinator lacks its newer ledger, and does not find the transaction.
+        let is_unknown = self.during_restore_of(site).filter(|_| !is_committed);
+        self.find(check, text, self.restore_fault(number).or(is_unknown));
     }
 
     /// Whether a message was stored and aborted, and deduplication knows that its sequence id is free.

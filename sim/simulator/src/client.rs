@@ -22,10 +22,11 @@ pub use transaction::{Transaction, coordinator_topic};
 use crate::dice;
 use crate::switches::Switch;
 use crate::world::{Phase, World};
-use hulse_reference_model::{Log, Subscription, SubscriptionKind, TOPICS};
+use hulse_reference_model::{Backoff, Log, Subscription, SubscriptionKind, TOPICS};
 use library::Library;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_local};
 
 /// Where every site's dead letters go.
@@ -57,6 +58,11 @@ pub fn add_subscriptions(world: &World) {
         };
         kinds.push(types[dice::below(choices)].1);
     }
+    let backoff = Backoff {
+        // The longer one outlasts an unload or a restart.
+        first: Duration::from_millis(world.plan.choose("backoff", &[50, 400])),
+        max: Duration::from_millis(800),
+    };
     for (site, topic) in
         (0..world.sites.len()).flat_map(|site| (0..TOPICS).map(move |it| (site, it)))
     {
@@ -73,7 +79,7 @@ pub fn add_subscriptions(world: &World) {
             let has = |switch| world.has(switch) && kind.has_consumers() && !dice::one_in(3);
             let is_latest = latest == Some(number);
             let has_dead_letters = has(Switch::DeadLetters) && !kind.is_ordered();
-            let subscription = Subscription {
+            let mut subscription = Subscription {
                 site,
                 topic,
                 name: match kind {
@@ -88,43 +94,44 @@ pub fn add_subscriptions(world: &World) {
                 has_client_dead_letters: has_dead_letters && has(Switch::ClientDeadLetters),
                 latest_from: is_latest
                     .then(|| world.now() + dice::millis(world.plan.fault_millis() * 3 / 4)),
-                has_backoff: has(Switch::Backoff) && !kind.is_ordered(),
+                backoff: (has(Switch::Backoff) && !kind.is_ordered()).then_some(backoff),
+                counts_lost_connections: false,
                 is_replicated: world.has(Switch::ReplicatedSubscriptions)
                     && (site, number) == (0, 0),
             };
+            subscription.counts_lost_connections =
+                has_policy(&subscription) && has(Switch::CountLostConnections);
             trace!("{subscription:?}");
             world.model(|it| it.add_subscription(subscription));
         }
     }
 }
 
+/// Whether the broker moves its dead letters.
+fn has_policy(subscription: &Subscription) -> bool {
+    subscription.has_dead_letters && !subscription.has_client_dead_letters
+}
+
 /// The subscription properties that give a subscription its features.
 pub fn properties(subscription: &Subscription) -> BTreeMap<&'static str, String> {
-    let has_policy = subscription.has_dead_letters && !subscription.has_client_dead_letters;
-    let all = [
-        (
-            subscription.has_filter,
-            "hulse.filter",
-            "properties.passes == 'true'",
-        ),
-        (has_policy, "hulse.dead-letter.max-deliveries", "2"),
-        (has_policy, "hulse.dead-letter.topic", DEAD_LETTER_TOPIC),
-        (
-            subscription.has_backoff,
-            "hulse.redelivery.backoff-ms",
-            "50",
-        ),
-        (
-            subscription.has_backoff,
-            "hulse.redelivery.backoff-max-ms",
-            "800",
-        ),
-    ];
-    BTreeMap::from_iter(
-        all.into_iter()
-            .filter(|it| it.0)
-            .map(|it| (it.1, it.2.to_owned())),
-    )
+    let mut all = BTreeMap::new();
+    let mut set = |key, value: &str| all.insert(key, value.to_owned());
+    if subscription.has_filter {
+        set("hulse.filter", "properties.passes == 'true'");
+    }
+    if has_policy(subscription) {
+        set("hulse.dead-letter.max-deliveries", "2");
+        set("hulse.dead-letter.topic", DEAD_LETTER_TOPIC);
+    }
+    if subscription.counts_lost_connections {
+        set("hulse.dead-letter.count-lost-connections", "true");
+    }
+    if let Some(Backoff { first, max }) = subscription.backoff {
+        let millis = |duration: Duration| duration.as_millis().to_string();
+        set("hulse.redelivery.backoff-ms", &millis(first));
+        set("hulse.redelivery.backoff-max-ms", &millis(max));
+    }
+    all
 }
 
 /// The producers on each log of a topic.

@@ -17,6 +17,7 @@ mod deployment;
 mod dice;
 mod discards;
 mod exceptions;
+mod failed_saves;
 mod faults;
 mod operator;
 mod outcome;

@@ -1,7 +1,7 @@
 //! `--trace`: the servers' logs and what clients, operators and faults do, on standard error.
 //! Tracing does not change a run.
 
-use crate::discards;
+use crate::{discards, failed_saves};
 use std::fmt::{Arguments, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::field::Field;
@@ -42,7 +42,7 @@ struct Logs;
 impl Subscriber for Logs {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         if !is_enabled() {
-            return discards::is_discard(metadata);
+            return discards::is_discard(metadata) || failed_saves::is_warning(metadata);
         }
         metadata.is_event()
             && metadata.target().starts_with("hulse")
@@ -52,6 +52,8 @@ impl Subscriber for Logs {
     fn event(&self, event: &Event<'_>) {
         if discards::is_discard(event.metadata()) {
             discards::record(event);
+        } else if failed_saves::is_warning(event.metadata()) {
+            failed_saves::record(event);
         }
         if !is_enabled() {
             return;

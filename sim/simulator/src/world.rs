@@ -4,7 +4,7 @@ use crate::audit::Inherited;
 use crate::deployment::{Bucket, Machine, Role, Site};
 use crate::plan::Plan;
 use crate::switches::{Kind, Switch};
-use crate::{dice, discards, operator, outcome};
+use crate::{dice, discards, failed_saves, operator, outcome};
 use hulse_reference_model::{Answer, Delivery, Disturbance, Log, Model, Scope, Settings, TOPICS};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -149,6 +149,7 @@ impl World {
         let mut model = self.model.borrow_mut();
         model.advance(hulse_sim_os::elapsed());
         discards::pass_on(self, &mut model);
+        failed_saves::pass_on(self, &mut model);
         let result = observe(&mut model);
         for finding in model.take_findings() {
             outcome::violated(finding.check, finding.text, finding.known);

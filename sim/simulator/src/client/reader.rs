@@ -241,7 +241,11 @@ pub async fn collect_dead_letters(client: Rc<Client>, site: usize) {
                     let origin = origin.unwrap_or_else(|| {
                         outcome::fail("damaged message", format!("{message:?}"))
                     });
-                    outcome::exercised_in(site, subscriptions[origin].topic, Switch::DeadLetters);
+                    let topic = subscriptions[origin].topic;
+                    outcome::exercised_in(site, topic, Switch::DeadLetters);
+                    if subscriptions[origin].counts_lost_connections {
+                        outcome::exercised_in(site, topic, Switch::CountLostConnections);
+                    }
                     world.model(|it| it.see_dead_letter(origin, message.delivery.id, site));
                 }
             }

@@ -62,12 +62,13 @@ impl Consumer<'_> {
             }
             return options.ack_timeout;
         }
-        let switch = if self.subscription.has_backoff && dice::one_in(2) {
+        let has_backoff = self.subscription.backoff.is_some();
+        let switch = if has_backoff && dice::one_in(2) {
             Switch::Backoff
         } else {
             Switch::NegativeAcks
         };
-        if world.acts(switch, if self.subscription.has_backoff { 6 } else { 12 }) {
+        if world.acts(switch, if has_backoff { 6 } else { 12 }) {
             outcome::exercised_on(self.log, switch);
             return Some(options.nack_delay);
         }
