@@ -2,6 +2,8 @@
 
 use crate::peer::Peer;
 use crate::support::{Broker, run, text};
+use hulse_events::dead_letter::redrive_cursor;
+use hulse_model::TopicName;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -10,6 +12,9 @@ use std::process::Command;
 
 /// The original size of the last segment. The fixture omits its trailing zeros.
 const SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
+
+/// The dead letters in the fixtures would otherwise expire.
+const KEEP_DEAD_LETTERS: &str = "hulse.deadLettersKeptMinutes=-1";
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
@@ -277,6 +282,56 @@ fn format_6_directory_has_its_commits_in_the_log() {
             .unwrap()
     });
     assert_eq!(table, [("k".to_owned(), "second".into())].into());
+}
+
+/// `fixtures/README.md` lists the dead letters in the directory.
+fn finish_and_repeat_the_redrive(broker: &Broker) {
+    let waiting = |names: &str| -> Value {
+        let listing = broker.run(&format!("subscriptions dead-letters {names} --json"));
+        listing.parse::<Value>().unwrap()["waiting"].take()
+    };
+    let consume = |topic, name, count| broker.consume(topic, count, &["-s", name, "-t", "shared"]);
+    assert_eq!(waiting("orders billing"), 2);
+    let cursor = redrive_cursor(&TopicName::parse("orders").unwrap(), "billing");
+    broker.run(&format!("subscriptions resume orders-billing-DLQ {cursor}"));
+    assert_eq!(consume("orders", "billing", 1), ["pending"]);
+    broker.produce("orders", &["new"]);
+    assert_eq!(consume("orders", "billing", 1), ["new"]);
+    broker.run("subscriptions redrive orders billing --yes");
+    assert_eq!(consume("orders", "billing", 1), ["waiting"]);
+    assert_eq!(waiting("orders billing"), 0);
+
+    assert_eq!(waiting("jobs work"), 1);
+    broker.run("subscriptions redrive jobs work --yes");
+    assert_eq!(consume("jobs", "work", 1), ["own"]);
+}
+
+#[test]
+fn format_7_directory_continues_its_redrive() {
+    let folder = unpack("format-7.tar.gz");
+    let broker = Broker::start(&folder.path().join("data"), &[KEEP_DEAD_LETTERS]);
+    finish_and_repeat_the_redrive(&broker);
+    broker.produce("orders", &["last"]);
+    assert_eq!(
+        broker.consume("orders", 5, &["-s", "audit", "-t", "shared"]),
+        ["returned", "pending", "waiting", "new", "last"]
+    );
+}
+
+#[test]
+fn format_8_directory_keeps_origins_and_failures() {
+    let folder = unpack("format-8-dead-letters.tar.gz");
+    let broker = Broker::start(&folder.path().join("data"), &[KEEP_DEAD_LETTERS]);
+    let listing = broker.run("subscriptions dead-letters orders billing");
+    assert_eq!(listing.matches("worker").count(), 2, "{listing}");
+    finish_and_repeat_the_redrive(&broker);
+
+    let mut peer = Peer::connected(&broker);
+    peer.expect(
+        r#"SUBSCRIBE topic="failing" subscription="s" subType=Shared consumer_id=1 request_id=1"#,
+        "SUCCESS",
+    );
+    peer.expect("FLOW consumer_id=1 messagePermits=1", "redelivery_count=1");
 }
 
 #[test]
