@@ -8,7 +8,7 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 22] = [
+const COUNTERPARTS: [(&str, &str); 23] = [
     // Without a handshake. `server/admin/src/tests/cluster/authorization/gateway.rs` makes one.
     ("GET /ws/", "GET /admin/v2/brokers/version"),
     ("GET /ui", "GET /status.html"),
@@ -39,6 +39,10 @@ const COUNTERPARTS: [(&str, &str); 22] = [
     (
         "POST /hulse/control/",
         "POST /admin/v2/persistent/{tenant}/{namespace}/{topic}/subscription/{subName}/skip_all",
+    ),
+    (
+        "GET /hulse/control/",
+        "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/subscription/{subName}/position/{messagePosition}",
     ),
     ("GET /hulse/lag/", STATS),
     ("GET /hulse/test/", "GET /admin/v2/bookies/all"),
