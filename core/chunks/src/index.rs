@@ -332,7 +332,13 @@ impl ChunkIndex {
             Some((.., State::Abandoning | State::Abandoned)) => Verdict::Orphan,
             Some((_, time, State::Complete)) if time == chunk.published_ms => Verdict::Duplicate,
             Some((id, _, State::Open | State::PartlyRead)) if chunk.id <= id => Verdict::Duplicate,
-            Some((id, _, State::Open | State::PartlyRead)) if chunk.id == id + 1 => Verdict::Next,
+            Some((id, _, State::Open)) if chunk.id == id + 1 => Verdict::Next,
+            // One reader's find says nothing about other subscriptions, and may be only in the compacted ledger.
+            Some((id, _, State::PartlyRead))
+                if chunk.id == id + 1 && self.may_continue_older_message(chunk, host) =>
+            {
+                Verdict::Next
+            }
             Some((.., State::Open)) => Verdict::Gap,
             // Subscriptions skip a fragment, after which its chunks can be trimmed.
             Some((.., State::Fragment)) if chunk.sender == Sender::Client => Verdict::Orphan,

@@ -1085,6 +1085,18 @@ fn an_old_message_is_continued_only_until_it_may_have_been_skipped() {
     }
 }
 
+/// A compacted reader can find chunks that the log no longer has.
+#[test]
+fn a_message_is_not_continued_only_because_a_consumer_has_read_its_beginning() {
+    let mut fixture = with_old_message("B0 B1");
+    fixture.wall_ms = 1_000_000;
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 100);
+    fixture.publish_many(0);
+    let last = changed(&chunk_entry("A", 1, 2), |it| it.publish_time = Some(1));
+    assert!(send(&mut fixture, last).is_err());
+}
+
 #[test]
 fn an_old_delayed_message_is_skipped_only_if_it_has_no_end() {
     for kind in [Shared, KeyShared] {
