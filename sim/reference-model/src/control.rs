@@ -92,10 +92,16 @@ impl Model {
 
     /// A redrive has no backlog left.
     pub fn see_redrive(&mut self, subscription: usize, site: usize, asked_at: Duration) {
+        // The restore of a standalone broker takes newer dead letters back, along with their originals' acks.
+        let restores = self.changes_of(Scope::site(site));
+        let restores = restores.filter(|change| change.is_restore());
+        let restored_at = restores.map(|change| change.ended).max();
+        let is_edge = self.settings.topology.edge() == Some(site);
+        let since = restored_at.filter(|_| is_edge).unwrap_or_default();
         for progress in self.subscriptions[subscription].messages.values_mut() {
             progress.must_return |= progress
                 .dead_lettered
-                .is_some_and(|(at, of)| at < asked_at && of == site);
+                .is_some_and(|(at, of)| (since..asked_at).contains(&at) && of == site);
         }
     }
 

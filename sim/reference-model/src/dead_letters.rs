@@ -133,7 +133,7 @@ impl Model {
             return self.find_for("dead letter without a cause", subscription, id, "", None);
         }
         let state = &mut self.subscriptions[subscription];
-        if let Some((log, (position, _))) = self.messages[id].places.iter().next() {
+        if let Some((log, (position, _))) = self.messages[id].places.first() {
             state.unrejected_dead_letters.insert((*log, *position));
         }
         let (entries, sessions) = (state.unrejected_dead_letters.len(), state.session_count);
@@ -241,6 +241,12 @@ impl Model {
             let known = known.then_some(UNSTORED_FAILURE);
             self.find_for("failures forgotten", subscription, id, &detail, known);
         }
+    }
+
+    /// Whether a write of any of a log's cursors has failed.
+    pub fn has_failed_save(&self, log: Log) -> bool {
+        let mut all = self.subscriptions.iter();
+        all.any(|state| state.failed_saves.contains(&log))
     }
 
     /// A broker has reported that it could not store a subscription's cursor.

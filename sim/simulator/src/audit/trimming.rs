@@ -54,8 +54,10 @@ pub async fn check_trimming(world: &'static World) {
     };
     let result = faults::fill_disks(&full, 0, eventually(SECONDS, are_trimmed)).await;
     for Untrimmed { end, text } in result.err().unwrap_or_default() {
+        let could_not_save =
+            |log: Log| (is_full && log.site == 0) || world.model(|it| it.has_failed_save(log));
         let is_unsaved = match end {
-            Some((log, end)) if is_full && log.site == 0 => has_lost_acks(world, log, end).await,
+            Some((log, end)) if could_not_save(log) => has_lost_acks(world, log, end).await,
             _ => false,
         };
         outcome::violated(

@@ -35,9 +35,11 @@ impl Doubts {
             // Libraries round a plain ack to the end of a batch.
             self.has_rewound || self.has_batches
         };
+        // Of an aborted individual ack, a cursor stores only the entry.
+        let highest_entry = self.highest_in_transaction.map(|(entry, _)| entry);
         let mut left = Vec::new();
         for message in &ack.messages {
-            if is_ambiguous && Some(message.delivery.place) <= self.highest_in_transaction {
+            if is_ambiguous && Some(message.delivery.place.0) <= highest_entry {
                 left.push(message.delivery.id);
                 self.left.insert(message.delivery.place, message.clone());
             }
