@@ -41,14 +41,14 @@ const COMPRESSED_BYTES_MIN: usize = 1024;
 
 /// A message that is ready for the target, but for the fields of its producer.
 #[derive(Debug)]
-pub(crate) struct Copy {
+pub(crate) struct MessageCopy {
     message: Message,
     origin: Option<Origin>,
     /// Chooses the partition.
     route: u32,
 }
 
-/// What the target's producer adds to a [`Copy`].
+/// What the target's producer adds to a [`MessageCopy`].
 pub(crate) struct ProducerFields<'a> {
     pub name: &'a str,
     pub sequence_id: u64,
@@ -61,7 +61,7 @@ pub(crate) struct ProducerFields<'a> {
 pub(crate) fn copies_of(
     request: &DeadLetterRequest,
     source: &TopicName,
-) -> Result<Vec<Copy>, String> {
+) -> Result<Vec<MessageCopy>, String> {
     let mut contents = Contents::parse(&request.entry.body).ok_or("its metadata cannot be read")?;
     contents.keep(request.remaining.as_ref());
     let mut copies = Vec::new();
@@ -92,7 +92,7 @@ pub(crate) fn copies_of(
             txnid_most_bits: None,
             ..message.metadata
         };
-        copies.push(Copy {
+        copies.push(MessageCopy {
             message,
             origin,
             route,
@@ -101,7 +101,7 @@ pub(crate) fn copies_of(
     Ok(copies)
 }
 
-impl Copy {
+impl MessageCopy {
     pub fn message(&self) -> &Message {
         &self.message
     }

@@ -13,7 +13,7 @@ mod transfer;
 
 pub(crate) use transfer::{Output, Transfer};
 
-use crate::entry::{Copy, ProducerFields, copies_of};
+use crate::entry::{MessageCopy, ProducerFields, copies_of};
 use bytes::Bytes;
 use hulse_events::{
     AddProducer, BrokerError, DeadLetterError, DeadLetterRequest, ErrorCode, Publish, SessionEvent,
@@ -84,7 +84,7 @@ pub(crate) struct Lane {
     producers: BTreeMap<u64, Producer>,
     queue: VecDeque<Transfer>,
     /// The messages of the first queued transfer, once it has been taken apart.
-    next_copies: Option<Vec<Copy>>,
+    next_copies: Option<Vec<MessageCopy>>,
     /// The transfers that wait for receipts, by request.
     published: BTreeMap<u64, Transfer>,
     /// Whether the latest request was taken, and none has failed since.
@@ -422,7 +422,7 @@ impl Lane {
     /// The producer for each copy, or `None` while one is not ready.
     fn producers_for(
         &mut self,
-        copies: &[Copy],
+        copies: &[MessageCopy],
         partitions: u32,
         out: &mut Output<'_>,
     ) -> Option<Vec<u64>> {
@@ -470,7 +470,7 @@ impl Lane {
     /// Publishes the copies of the first queued transfer, or none if one of them is too large.
     fn publish(
         &mut self,
-        copies: &[Copy],
+        copies: &[MessageCopy],
         producer_ids: &[u64],
         schema_version: Option<Bytes>,
         out: &mut Output<'_>,

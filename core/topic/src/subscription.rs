@@ -249,6 +249,8 @@ impl Subscriptions {
             subscription
                 .dispatcher
                 .on_dead_letter_response(response, view, ctx);
+            // Until the ack is stored, a crash repeats the copy.
+            subscription.save_now(ctx.now.instant);
         });
     }
 

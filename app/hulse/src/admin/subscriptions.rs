@@ -268,7 +268,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             Control::find(api, change.names)?.release(message_id, &change.consent)
         }
         Command::DeadLetters { names, listing } => {
-            dead_letters::list(&Control::find(api, names)?, listing)
+            dead_letters::list(&Control::of_any(api, names), listing)
         }
         Command::Redrive {
             change,
@@ -279,7 +279,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             dead_letters::redrive(&control, &selection, rate, &change.consent)
         }
         Command::DiscardDeadLetters { change, selection } => {
-            let control = Control::find(api, change.names)?;
+            let control = Control::of_any(api, change.names);
             dead_letters::discard(&control, &selection, &change.consent)
         }
         Command::Skip {

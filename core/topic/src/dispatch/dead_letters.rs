@@ -42,7 +42,7 @@ pub(super) struct DeadLetters {
     was_rejected: bool,
     /// Consecutive failures of copies. All within one pause count as one.
     failed_attempts: u32,
-    /// Nothing is read before this, because of a failure or a redrive's rate.
+    /// Nothing is read before this, because of a failure, a redrive's rate, or the acks of a batch.
     paused_until: Option<Instant>,
     /// When the unfit messages are tried again.
     unfit_until: Option<Instant>,
@@ -95,6 +95,13 @@ impl DeadLetters {
     /// When a message's backoff ends, if that is still to come.
     pub fn backoff_end(&mut self, position: Position, now: Now) -> Option<Instant> {
         self.failures.backoff_end(position, &self.policy, now)
+    }
+
+    /// Pauses the copies while acks of this batch may still be on their way. Returns whether it did.
+    pub fn wait_for_acks(&mut self, batch: Position, now: Now) -> bool {
+        let until = self.backoff_end(batch, now);
+        self.paused_until = self.paused_until.max(until);
+        until.is_some()
     }
 
     /// Returns whether it differs from the previous one. Failed copies are tried again at once.

@@ -18,6 +18,10 @@ const RESERVED_PREFIXES: [&str; 2] = [
     CursorProperty::Backoff.key(),
 ];
 
+/// Expectation: libraries send acks up to 100 ms late, so the nack of one message can overtake the acks of
+/// the rest of its batch.
+pub(crate) const GROUPED_ACKS_DELAY: Duration = Duration::from_millis(250);
+
 const DELIVERIES_MAX: u64 = 1_000_000;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const BACKOFF_MAX_DEFAULT_MS: u64 = 10 * 60 * 1000;
@@ -116,10 +120,10 @@ impl RetryPolicy {
             .is_some_and(|max| redelivery_count >= max)
     }
 
-    /// The backoff for this redelivery count. Zero once the delivery limit is reached.
+    /// The backoff for this redelivery count. At the delivery limit, only a batch waits for it.
     pub fn backoff_for(&self, redelivery_count: u32) -> Duration {
         if self.is_exhausted(redelivery_count) {
-            return Duration::ZERO;
+            return GROUPED_ACKS_DELAY;
         }
         Backoff::new(self.backoff, self.backoff_max).delay(redelivery_count.saturating_sub(1))
     }

@@ -54,6 +54,9 @@ impl Dispatcher {
     }
 
     pub fn policy_warnings(&self) -> Vec<PolicyWarning> {
+        if self.is_redrive() {
+            return Vec::new();
+        }
         let keys = self.cursor().string_properties().keys();
         let misspelt = keys.filter_map(|key| {
             let intended = intended_property(key)?;

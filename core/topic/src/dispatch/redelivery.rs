@@ -142,12 +142,8 @@ impl Dispatcher {
         if row.redeliveries == 0 || !self.mode.is_shared() {
             return None;
         }
-        if self.is_exhausted(position, row) {
+        if self.is_exhausted(row) {
             return Some(Wait::DeadLetter);
-        }
-        // A transaction holds a part of the batch, and its outcome decides which messages are moved.
-        if self.is_over_limit(row) {
-            return Some(Wait::Transaction);
         }
         let ends = self.dead_letters.as_mut()?.backoff_end(position, now)?;
         Some(Wait::Backoff(ends))

@@ -32,11 +32,7 @@ impl Dispatcher {
     }
 
     /// Whether a message goes to the dead-letter topic instead of a consumer.
-    pub(super) fn is_exhausted(&self, position: Position, row: &Row) -> bool {
-        self.is_over_limit(row) && !self.cursor.is_held(position)
-    }
-
-    pub(super) fn is_over_limit(&self, row: &Row) -> bool {
+    pub(super) fn is_exhausted(&self, row: &Row) -> bool {
         let is_exhausted = |policy: &RetryPolicy| policy.is_exhausted(row.redeliveries);
         self.mode.is_shared() && self.policy().is_some_and(is_exhausted)
     }
@@ -48,7 +44,7 @@ impl Dispatcher {
             .get(position)
             .filter(|row| row.state.is_leaving())
         {
-            let stays = matches!(self.mode, Mode::Redrive(_)) || self.is_exhausted(position, &row);
+            let stays = matches!(self.mode, Mode::Redrive(_)) || self.is_exhausted(&row);
             self.set_state(
                 position,
                 if stays { QUEUED } else { State::Ready },
@@ -134,6 +130,9 @@ impl Dispatcher {
                 .map_or(0, |row| window(&row).saturating_sub(in_flight));
             return Vec::from_iter(rest.iter().copied().take(room));
         }
+        if self.is_paused && matches!(self.mode, Mode::Redrive(_)) {
+            return Vec::new();
+        }
         let mut chosen = Vec::new();
         let mut chunked = None;
         let mut messages = 0;
@@ -146,6 +145,13 @@ impl Dispatcher {
         for (position, row) in self.outstanding.next_dead_letters() {
             let is_enough = messages_max.is_some_and(|max| messages >= max);
             if is_enough || in_flight + chosen.len() >= window(&row) {
+                break;
+            }
+            // The outcome of that transaction decides which messages of the entry are moved.
+            if self.cursor.is_held(position) {
+                break;
+            }
+            if row.messages > 1 && dead_letters.wait_for_acks(position, ctx.now) {
                 break;
             }
             messages = row.messages.saturating_add(messages);

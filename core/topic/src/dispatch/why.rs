@@ -84,7 +84,12 @@ impl Dispatcher {
         let id = self.cursor().pending_acks()?.holder(position)?;
         let left = self.cursor.free_messages(position);
         let is_whole = left.is_some_and(|left| left.is_empty())
-            || row.is_some_and(|row| row.state == State::Waiting(Wait::Transaction));
+            || row.is_some_and(|row| {
+                matches!(
+                    row.state,
+                    State::Waiting(Wait::Transaction | Wait::DeadLetter)
+                )
+            });
         (is_whole || self.cursor.is_held_cumulatively(position))
             .then_some(Reason::PendingAck { id })
     }

@@ -220,6 +220,13 @@ impl Subscription {
         u64::from(self.persistence.is_in_flight()) + u64::from(self.cursor().is_dirty())
     }
 
+    /// Stores the cursor without the usual delay, unless its last write has failed.
+    pub(super) fn save_now(&mut self, now: Instant) {
+        if self.cursor().is_dirty() && self.persistence.retry_at.is_none() {
+            self.persistence.due_at = Some(now);
+        }
+    }
+
     /// Stores the cursor at once, and delivers nothing meanwhile. A failed write ends the wait too,
     /// because consumers must be able to drain a full disk.
     pub(super) fn save_before_delivery(&mut self, now: Instant) {

@@ -261,10 +261,8 @@ fn respond(
         mark_delete = mark_delete.max(found.position);
     }
     // Expectation: Java's inclusive reader at the end sees no message if its cursor is beyond the
-    // last one, as it is after open, aborted or rejected entries.
-    if let Some(found) = message
-        && (ledgers.buffer().is_some() || query.is_narrow())
-    {
+    // last one, as it is after open, aborted or rejected entries, and another subscription's returned dead letters.
+    if let Some(found) = message {
         mark_delete = mark_delete.min(found.position);
     }
     if let (Some(compacted), Some(cursor)) = (&query.compacted, cursor) {

@@ -72,6 +72,21 @@ fn returned_to(subscription: &str) -> Bytes {
 }
 
 #[test]
+fn a_reader_at_the_end_is_not_beyond_the_last_message() {
+    let mut fixture = Fixture::new();
+    publish(&mut fixture, [entry(0, 1), returned_to("other")]);
+    fixture.subscribe(1, reader("plain"));
+    fixture.flow(1, 1, 100);
+    fixture.ack(1, 1, &[at(0)]);
+    fixture.send(1, GET_LAST_ID);
+    let response = fixture.take_events_for(1).pop();
+    assert!(
+        matches!(response, Some(SessionEvent::LastMessageId { mark_delete, .. }) if mark_delete == at(0)),
+        "{response:?}"
+    );
+}
+
+#[test]
 fn the_last_id_is_that_of_the_last_delivery() {
     let entries = [
         entry_for_regions(&["us"]),

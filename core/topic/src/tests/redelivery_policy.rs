@@ -137,9 +137,12 @@ fn lost_connection_count_survives_idle_periods() {
 fn only_unacked_batch_messages_are_dead_lettered() {
     let mut fixture = with_delivered(0, &[DELIVERIES]);
     fixture.publish_entry(900, 1, 9, entry(9, 4));
+    fixture.redeliver(1, 1, &[at(0)], None);
+    fixture.redeliver(1, 1, &[at(0)], None);
+    // The library has grouped its acks.
+    fixture.advance(100);
     fixture.ack_with(1, 1, None, AckKind::Individual, at(0), Some(bits(&[2])));
-    fixture.redeliver(1, 1, &[at(0)], None);
-    fixture.redeliver(1, 1, &[at(0)], None);
+    fixture.advance(150);
     assert_eq!(
         fixture.complete_dead_letter(Ok(())).remaining,
         Some(bits(&[2]))
@@ -268,6 +271,16 @@ fn a_crash_before_the_acknowledgement_loses_nothing() {
     fixture.subscribe(1, subscribe(1, Shared));
     fixture.flow(1, 1, 10);
     assert_eq!(backlog(&fixture), 0, "its acknowledgement is on disk");
+}
+
+#[test]
+fn the_acknowledgement_of_a_dead_letter_is_stored_at_once() {
+    let mut fixture = with_delivered(1, &[ONE_DELIVERY]);
+    fixture.redeliver(1, 1, &[at(0)], None);
+    fixture.complete_dead_letter(Ok(()));
+    fixture.crash();
+    fixture.subscribe(1, subscribe(1, Shared));
+    assert_eq!(backlog(&fixture), 0);
 }
 
 #[test]

@@ -247,6 +247,26 @@ fn a_rate_spreads_a_redrive() {
 }
 
 #[test]
+fn a_pause_stops_a_running_redrive() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(0);
+    for id in 0..3 {
+        fixture.publish_entry(900, 1, id, dead_letter_of("work", &entry(id, 1)));
+    }
+    act(&mut fixture, Return(All, NonZeroU32::new(1)));
+    assert_eq!(returned(&mut fixture), "0");
+    for (is_paused, expected) in [(true, ""), (false, "1")] {
+        let op = AdminOp::Control {
+            subscription: redrive_cursor(&TopicName::parse(SOURCE).unwrap(), "work"),
+            control: hulse_events::Control::Pause(is_paused),
+        };
+        assert_done(&mut fixture, op);
+        fixture.advance(if is_paused { 5000 } else { 0 });
+        assert_eq!(returned(&mut fixture), expected);
+    }
+}
+
+#[test]
 fn returned_and_discarded_dead_letters_do_not_count_towards_a_quota() {
     for (has_subscription, action) in [(false, Return(All, None)), (true, Discard(All))] {
         let mut fixture = Fixture::with(|settings| {

@@ -70,10 +70,7 @@ pub(crate) async fn waiting(
     }
     let topic = TopicName::parse(topic.base());
     let topic = topic.map_err(|error| ApiError::new(412, error.to_string()))?;
-    let source = match Source::find(broker, topic, subscription.to_owned()).await {
-        Err(error) if error.is_not_found() => return Ok(Waiting::default()),
-        found => found?,
-    };
+    let source = Source::find(broker, topic, subscription.to_owned()).await?;
     let topics = source.dead_letter_topics(broker, None).await?;
     let request = source.request(broker, &topics, None).await?;
     let survey = Survey::take(broker, &topics, &request).await?;
@@ -101,13 +98,14 @@ async fn list(
     // Whether it exists is not for everyone to know.
     from.iter().try_for_each(authorize)?;
     let topics = source.dead_letter_topics(broker, from.as_ref()).await?;
+    source.require_traces(&topics)?;
     topics.names().iter().try_for_each(authorize)?;
     if let Some(from) = from.filter(|_| topics.is_empty()) {
         return Err(ApiError::topic_not_found(&from));
     }
     let request = source.request(broker, &topics, None).await?;
     let survey = Survey::take(broker, &topics, &request).await?;
-    let shares = survey.first(broker, &request, limit).await?;
+    let shares = survey.list(broker, &request, limit as usize).await?;
     Ok(Json(Listing::read(&api, &topics, &survey, &shares).await?))
 }
 
@@ -163,10 +161,17 @@ async fn prepare<'a>(
     // Whether it exists is not for everyone to know.
     from.iter().try_for_each(authorize)?;
     let topics = source.dead_letter_topics(broker, from.as_ref()).await?;
+    source.require_traces(&topics)?;
     let Some(first) = topics.names().into_iter().next() else {
-        let expected = from.map_or_else(|| source.expected_dead_letter_topic(), Ok)?;
+        if let Some(from) = from {
+            return Err(ApiError::topic_not_found(&from));
+        }
+        let expected = source.expected_dead_letter_topic()?;
         authorize(&expected)?;
-        return Err(ApiError::topic_not_found(&expected));
+        let text = format!(
+            "Topic {expected} not found. If a client's own policy names another, give that as 'from'"
+        );
+        return Err(ApiError::new(404, text));
     };
     topics.names().iter().try_for_each(authorize)?;
     Ok(Change {

@@ -5,9 +5,11 @@
 use super::messages::MESSAGE_BYTES_MAX;
 use super::prelude::*;
 use hulse_console::Page;
-use hulse_events::EntrySelector;
+use hulse_events::{EntrySelector, StoredEntry};
 use hulse_managed_ledger::LedgerDetails;
 use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek as peek_metadata;
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
@@ -75,6 +77,11 @@ async fn peek(
             }
             _ => after(&snapshot.log.ledgers, entry.position).map(EntrySelector::At),
         };
+        if let Some(name) = target.subscription()
+            && is_returned_to_another(&entry, name)
+        {
+            continue;
+        }
         if snapshot.stats.transactions.is_some() {
             match api.broker.entry_state(&topic, entry.position).await? {
                 Some(state) => labels.push(state.label()),
@@ -101,6 +108,14 @@ async fn peek(
     }
     body["entries"] = Value::Array(entries);
     Ok(Json(body))
+}
+
+/// Such a dead letter is in a subscription's backlog until a consumer passes it, and never delivered.
+fn is_returned_to_another(entry: &StoredEntry, subscription: &str) -> bool {
+    let headers = EntryHeaders::parse(&entry.body).ok();
+    let metadata = headers.and_then(|headers| peek_metadata(headers.metadata).ok());
+    let addressee = metadata.and_then(|metadata| metadata.only_for);
+    addressee.is_some_and(|name| name != subscription.as_bytes())
 }
 
 fn first(subscription: Option<&str>, query: &PeekQuery) -> ApiResult<EntrySelector> {

@@ -9,7 +9,7 @@ use hulse_model::TopicName;
 use reqwest::Method;
 use serde_json::Value;
 
-/// A subscription that exists.
+/// A subscription.
 pub struct Control<'a> {
     pub api: &'a Api,
     topic: TopicName,
@@ -27,6 +27,16 @@ impl<'a> Control<'a> {
             topic: topic.name,
             name,
         })
+    }
+
+    /// A subscription that may have been deleted, with its topic. Its dead letters outlast both.
+    pub fn of_any(api: &'a Api, names: Names) -> Control<'a> {
+        Control {
+            api,
+            topic: names.topic.get(),
+            name: names.subscription,
+            parts: Vec::new(),
+        }
     }
 
     pub fn subject(&self) -> String {

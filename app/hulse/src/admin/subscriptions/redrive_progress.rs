@@ -137,7 +137,7 @@ fn require_only_slow(api: &Api, cursor: &str, parts: &[Part]) -> Result<()> {
             None => "no reason is known".to_owned(),
         };
         let text = format!(
-            "the redrive has returned {} and waits with a backlog of {left}: {reason}; it goes on until subscription '{cursor}' of {topic} is deleted",
+            "the redrive has returned {} and waits with a backlog of {left}: {reason}; subscription '{cursor}' of {topic} keeps trying, unless you give up the rest with discard-dead-letters",
             counted(returned(parts), "dead letter")
         );
         return Err(AdminError::new(exit::FAILED, text));

@@ -343,3 +343,78 @@ fn named_options_set_and_remove_the_policy() {
         text(output);
     }
 }
+
+#[test]
+fn the_dead_letters_of_a_deleted_subscription_or_topic_can_be_discarded() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(&folder);
+    publish(&broker, "t-s-DLQ", &["a", "b"]);
+    for (deletion, waiting) in [("subscriptions delete t s", 2), ("topics delete t", 1)] {
+        broker.run(&format!("{deletion} --yes"));
+        assert_eq!(listing(&broker)["waiting"], waiting);
+        let (code, _) = refusal(&broker, "subscriptions redrive t s --yes");
+        assert_eq!(code, Some(3));
+        let discard = "subscriptions discard-dead-letters t s --limit 1 --yes";
+        assert_eq!(json(&broker, discard)["discarded"], 1);
+        let (code, _) = refusal(&broker, "subscriptions dead-letters t misspelt");
+        assert_eq!(code, Some(3));
+    }
+    assert_eq!(listing(&broker)["waiting"], 0);
+}
+
+#[test]
+fn a_batch_that_cannot_be_split_is_listed_and_explains_a_small_limit() {
+    use hulse_pulsar_wire::proto::EncryptionKeys;
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(&folder);
+    let origin = [("REAL_TOPIC", "t-partition-0"), ("REAL_SUBSCRIPTION", "s")];
+    let metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(4_000_000_000_000),
+        num_messages_in_batch: Some(6),
+        properties: Vec::from(origin.map(|(key, value)| KeyValue {
+            key: Some(key.to_owned()),
+            value: Some(value.to_owned()),
+        })),
+        encryption_keys: vec![EncryptionKeys {
+            key: Some("k".to_owned()),
+            value: Some("secret".into()),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let mut peer = Peer::connected(&broker);
+    peer.expect(
+        r#"PRODUCER topic="t-s-DLQ" producer_id=1 request_id=1"#,
+        "PRODUCER_SUCCESS",
+    );
+    let send = CommandSend {
+        producer_id: Some(1),
+        sequence_id: Some(0),
+        ..Default::default()
+    };
+    peer.publish(send, &encode_entry(&metadata, &[7; 100]));
+    assert!(matches!(peer.receive(), Some(Cmd::SendReceipt(_))));
+
+    let listed = json(&broker, "subscriptions dead-letters t s --limit 1");
+    assert_eq!(listed["messages"].as_array().unwrap().len(), 1);
+    let (code, error) = refusal(&broker, "subscriptions redrive t s --limit 5 --yes");
+    assert_ne!(code, Some(0));
+    assert!(error.contains("cannot be split"), "{error}");
+    let redrive = "subscriptions redrive t s --limit 6 --yes";
+    assert_eq!(json(&broker, redrive)["returned"], 6);
+}
+
+#[test]
+fn a_returned_dead_letter_is_peeked_only_by_its_subscription_and_causes_no_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(&folder);
+    broker.run("subscriptions create t other");
+    publish(&broker, "t-s-DLQ", &["a"]);
+    broker.run("subscriptions redrive t s --yes");
+    assert_eq!(json(&broker, "subscriptions peek t s")[0]["value"], "a");
+    assert_eq!(json(&broker, "subscriptions peek t other"), json!([]));
+    let reasons = broker.run("why t-s-DLQ");
+    assert!(!reasons.contains("did you mean"), "{reasons}");
+}

@@ -90,8 +90,8 @@ fn backoff_doubles_up_to_the_maximum() {
         .collect();
     assert_eq!(
         backoffs,
-        [100, 200, 350, 350, 0],
-        "no backoff at the delivery limit"
+        [100, 200, 350, 350, 250],
+        "at the delivery limit, only the wait for a batch's acks"
     );
     let unlimited =
         RetryPolicy::parse([("hulse.redelivery.backoff-ms", "100")].into_iter()).unwrap();

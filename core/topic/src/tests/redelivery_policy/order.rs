@@ -84,6 +84,7 @@ fn the_stored_messages_of_a_refused_batch_are_not_sent_again() {
     let mut fixture = with_delivered(0, &[ONE_DELIVERY]);
     fixture.publish_entry(900, 1, 0, entry(0, 3));
     fixture.redeliver(1, 1, &[at(0)], None);
+    fixture.advance(250);
     refuse_as_unfit(&mut fixture, vec![0]);
     fixture.advance(1000);
     assert_eq!(

@@ -36,7 +36,15 @@ impl Selection {
             Selection::All => Ok(Survey::take(broker, topics, request).await?.all()),
             Selection::First(limit) => {
                 let survey = Survey::take(broker, topics, request).await?;
-                survey.first(broker, request, limit.get()).await
+                let shares = survey.first(broker, request, limit.get()).await?;
+                if shares.is_empty() && survey.waiting() > 0 {
+                    let text = format!(
+                        "The oldest dead letters are in a batch of more than {limit} that cannot be \
+                         split, such as an encrypted one: raise the limit, or give the batch's id"
+                    );
+                    return Err(ApiError::new(409, text));
+                }
+                Ok(shares)
             }
             Selection::One(id) => Ok(vec![one(broker, topics, request, id).await?]),
         }
@@ -48,7 +56,7 @@ pub struct Share {
     pub partition: TopicName,
     pub selection: DeadLetterSelection,
     pub messages: u64,
-    /// The position and batch index of the first ones. Empty if all are selected.
+    /// The position and batch index of the first ones, if they were asked for.
     pub listed: Vec<(Position, Option<u32>)>,
 }
 
@@ -98,9 +106,35 @@ impl Survey {
         shares
     }
 
-    /// Takes dead letters from one partition after another, up to a limit. A list and a change with
-    /// the same limit therefore select the same.
-    pub async fn first(
+    /// The first dead letters in the order of [`Self::first`]. A batch that cannot be split counts as one.
+    pub async fn list(
+        &self,
+        broker: &BrokerFacade,
+        request: &RedriveRequest,
+        mut limit: usize,
+    ) -> ApiResult<Vec<Share>> {
+        let mut shares = Vec::new();
+        for (partition, _) in self.0.iter().filter(|(_, report)| report.waiting > 0) {
+            if limit == 0 {
+                break;
+            }
+            let selection = DeadLetterSelection::All;
+            let list = DeadLetterAction::List(selection);
+            let mut report = act(broker, partition, request, list).await?;
+            report.listed.truncate(limit);
+            limit -= report.listed.len();
+            shares.push(Share {
+                partition: partition.clone(),
+                selection,
+                messages: report.selected,
+                listed: report.listed,
+            });
+        }
+        Ok(shares)
+    }
+
+    /// Takes dead letters from one partition after another, up to a limit.
+    async fn first(
         &self,
         broker: &BrokerFacade,
         request: &RedriveRequest,

@@ -7,7 +7,7 @@ use hulse_events::{AdminOp, AdminResult, CursorRole, ErrorCode};
 use hulse_model::{Domain, TopicName};
 use std::collections::BTreeSet;
 
-/// A subscription that exists on at least one partition.
+/// A subscription, which may have been deleted since.
 pub struct Source {
     pub topic: TopicName,
     pub subscription: String,
@@ -17,6 +17,8 @@ pub struct Source {
     named: BTreeSet<String>,
     /// The error of a partition that lacks it.
     missing: Option<ApiError>,
+    /// Whether any partition has it.
+    exists: bool,
 }
 
 /// Dead-letter topics that exist, each with its partition count.
@@ -58,7 +60,19 @@ impl Source {
             let text = format!("Dead letters belong to all partitions: name {base}");
             return Err(ApiError::new(400, text));
         }
-        let partitions = broker.partitions(&topic).await?;
+        let partitions = match broker.partitions(&topic).await {
+            Err(error) if error.is_missing_topic() => {
+                return Ok(Source {
+                    topic,
+                    subscription,
+                    partitions: Vec::new(),
+                    named: BTreeSet::new(),
+                    missing: Some(error),
+                    exists: false,
+                });
+            }
+            found => found?,
+        };
         let op = AdminOp::Properties {
             subscription: subscription.clone(),
         };
@@ -76,14 +90,17 @@ impl Source {
                     named.extend(target.map(|(_, name)| name));
                 }
                 Ok(_) => {}
-                Err(error) if error.has_code(ErrorCode::SubscriptionNotFound) => {
+                Err(error)
+                    if error.has_code(ErrorCode::SubscriptionNotFound)
+                        || error.is_missing_topic() =>
+                {
                     missing = Some(error.for_parent_of(partition, &topic));
                 }
                 Err(error) => return Err(error),
             }
         }
         if !exists {
-            return Err(missing.unwrap_or_else(|| ApiError::topic_not_found(&topic)));
+            missing.get_or_insert_with(|| ApiError::topic_not_found(&topic));
         }
         Ok(Source {
             topic,
@@ -95,12 +112,21 @@ impl Source {
             },
             named,
             missing,
+            exists,
         })
     }
 
     /// Nobody would get a message that returns to a partition without the subscription.
     pub fn require_on_all_partitions(&self) -> ApiResult<()> {
         self.missing.clone().map_or(Ok(()), Err)
+    }
+
+    /// Fails if neither the subscription nor any of its dead-letter topics exists.
+    pub fn require_traces(&self, topics: &DeadLetterTopics) -> ApiResult<()> {
+        if self.exists || !topics.is_empty() {
+            return Ok(());
+        }
+        self.require_on_all_partitions()
     }
 
     /// Parses the name of a dead-letter topic.
@@ -178,11 +204,18 @@ impl Source {
     }
 
     async fn longer_names(&self, broker: &BrokerFacade) -> ApiResult<Vec<String>> {
-        let partitions = broker.partitions(&self.topic).await?;
+        let partitions = match broker.partitions(&self.topic).await {
+            Err(error) if error.is_missing_topic() => return Ok(Vec::new()),
+            found => found?,
+        };
         let all = broker.map_stats(&partitions, |found| found.stats.subscriptions);
+        let all = match all.await {
+            Err(error) if error.is_missing_topic() => return Ok(Vec::new()),
+            found => found?,
+        };
         let prefix = format!("{}-", self.subscription);
         let mut names = BTreeSet::new();
-        for (_, subscriptions) in all.await? {
+        for (_, subscriptions) in all {
             for found in subscriptions {
                 if found.role() == CursorRole::User && found.name.starts_with(&prefix) {
                     names.insert(found.name);
