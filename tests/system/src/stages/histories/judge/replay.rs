@@ -34,7 +34,7 @@ struct Replay<'a> {
     facts: &'a Facts<'a>,
     model: Model,
     /// By producer and partition.
-    last_sent: BTreeMap<(usize, u32), MessageId>,
+    last_sent: BTreeMap<(usize, u32), (MessageId, Option<TransactionId>)>,
     /// The messages and chunk numbers that have passed the link.
     sent_chunks: BTreeSet<(MessageId, usize)>,
     confirmed: BTreeSet<MessageId>,
@@ -307,7 +307,14 @@ impl<'a> Replay<'a> {
         };
         let previous = self
             .last_sent
-            .insert((message.producer, message.partition), id);
+            .insert((message.producer, message.partition), (id, transaction));
+        // Expectation: Java's sends in one transaction wait for its coordinator on different threads, and
+        // can overtake each other before they reach the wire.
+        let may_overtake = |earlier: Option<TransactionId>| {
+            message.options.library == Library::Java && earlier.is_some() && earlier == transaction
+        };
+        let previous = previous.filter(|(_, earlier)| !may_overtake(*earlier));
+        let previous = previous.map(|(id, _)| id);
         self.model
             .send(self.log(message.partition), content, previous);
     }
