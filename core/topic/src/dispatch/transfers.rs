@@ -206,8 +206,8 @@ impl Dispatcher {
                     self.on_copy_failed(message, DeadLetterError::Busy, view, ctx);
                 }
                 (Ok(entry), Ok(target)) => self.send_dead_letter(message, entry, target, view, ctx),
-                (Err(error), _) => self.on_copy_failed(message, error, view, ctx),
-                (_, Err(reason)) => {
+                // Nobody knows the keys of an entry that cannot be read, so all later ones wait.
+                (Err(reason), _) | (_, Err(reason)) => {
                     self.on_copy_failed(message, DeadLetterError::Rejected(reason), view, ctx);
                 }
             }
@@ -364,23 +364,14 @@ impl Dispatcher {
     }
 }
 
-/// The entry that a read has found at a position. A damaged one must not hold up the others.
+/// The entry that a read has found at a position, or why it has not.
 fn entry_at(
     position: Position,
     result: &Result<Vec<StoredEntry>, LogError>,
-) -> Result<StoredEntry, DeadLetterError> {
-    let damaged = |reason: String| DeadLetterError::Unfit {
-        reason,
-        keys: Vec::new(),
-    };
-    match result {
-        Ok(entries) => {
-            let found = entries.iter().find(|entry| entry.position == position);
-            found
-                .cloned()
-                .ok_or_else(|| damaged(format!("entry {position} is damaged")))
-        }
-        Err(error @ LogError::Damaged(_)) => Err(damaged(error.to_string())),
-        Err(error) => Err(DeadLetterError::Rejected(error.to_string())),
-    }
+) -> Result<StoredEntry, String> {
+    let entries = result.as_ref().map_err(LogError::to_string)?;
+    let found = entries.iter().find(|entry| entry.position == position);
+    found
+        .cloned()
+        .ok_or_else(|| format!("entry {position} is damaged"))
 }

@@ -80,6 +80,19 @@ fn an_unfit_message_holds_up_its_key_and_no_other() {
 }
 
 #[test]
+fn no_dead_letter_overtakes_one_that_cannot_be_read() {
+    let mut fixture = with_delivered(2, &[ONE_DELIVERY]);
+    fixture.log.unreadable.insert(at(0));
+    fixture.redeliver(1, 1, &[at(0)], None);
+    fixture.redeliver(1, 1, &[at(1)], None);
+    fixture.advance(500);
+    assert!(requested(&fixture).is_empty());
+    fixture.log.unreadable.clear();
+    fixture.advance(500);
+    assert_eq!(requested(&fixture), [0, 1]);
+}
+
+#[test]
 fn the_stored_messages_of_a_refused_batch_are_not_sent_again() {
     let mut fixture = with_delivered(0, &[ONE_DELIVERY]);
     fixture.publish_entry(900, 1, 0, entry(0, 3));
