@@ -80,6 +80,7 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
         let absent = [
             "/hulse/cluster",
             "/{subName}",
+            "/{subName}/dead-letters",
             "/replicatedSubscriptionStatus",
         ];
         let has_none = has_none || absent.iter().any(|end| row[1].ends_with(end));
