@@ -5,6 +5,7 @@ mod losses;
 pub use losses::{LedgerContents, LossCause, LostLedger, RestoreLosses};
 
 use crate::changes::Change;
+use crate::schemas::Path;
 use crate::{Known, Log, MessageId, Model, Scope, SubscriptionKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -165,10 +166,20 @@ impl Model {
     }
 
     /// Explains a message whose schema version is missing, or names another schema.
-    pub(crate) fn schema_after_restore(&self, id: MessageId, log: Log) -> Option<Known> {
+    pub(crate) fn schema_after_restore(
+        &self,
+        id: MessageId,
+        log: Log,
+        path: Path,
+    ) -> Option<Known> {
         let asked_at = self.messages[id].content.schema_asked_at;
         for (_, restore) in self.restores_on_route(id, log.site, asked_at) {
             if let Some(known) = restore.loss_of(LedgerContents::Schema(log.topic)) {
+                return Some(known);
+            }
+            if path != Path::Direct
+                && let Some(known) = restore.loss_of(LedgerContents::DeadLetterSchema)
+            {
                 return Some(known);
             }
             let mut newer_logs = restore.losses.newer_logs.iter();

@@ -62,7 +62,7 @@ impl Model {
         if was_deleted && fault != SchemaFault::Other {
             return;
         }
-        let known = self.schema_after_restore(id, log);
+        let known = self.schema_after_restore(id, log, path);
         let text = format!("message {id} in site {site} ({path:?}): {fault:?}");
         self.find_stored("wrong schema", id, text, known);
     }

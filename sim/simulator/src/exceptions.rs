@@ -61,6 +61,11 @@ pub const RESTORE_LEAKS_LEDGER: Known = Known::pin(
     "`accept-restore` drops a cursor or a damaged ledger's reference, and does not delete the ledgers.",
 );
 
+pub const RESTORE_LEAKS_OBJECT: Known = Known::pin(
+    "RestoreLeaksObject",
+    "A restored topic finds its newer offloaded copies when it is opened. If it is deleted first, they stay in the bucket.",
+);
+
 pub const SCHEMA_DELETION_LEAKS: Known = Known::pin(
     "SchemaDeletionLeaks",
     "A schema's ledgers are unlisted before they are deleted, so an interruption leaves them.",

@@ -54,6 +54,8 @@ pub enum LedgerContents {
     Messages(Log),
     /// The entries of the dead-letter topic.
     DeadLetters,
+    /// A version of the dead-letter topic's schema.
+    DeadLetterSchema,
     /// A log's compacted view.
     Table(Log),
     /// A version of this topic's schema.

@@ -3,7 +3,7 @@
 
 use super::{orphans, stuck, takeover};
 use crate::client::admin::call;
-use crate::deployment::{Site, StoreHistory, stored_keys};
+use crate::deployment::{Site, StoreHistory, Write, stored_keys};
 use crate::operator::{self, NAMESPACE};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
@@ -97,31 +97,34 @@ fn find_objects(world: &World, site: &Site) -> Result<Vec<Leak>, String> {
             continue;
         }
         let text = format!("the object {key} of {log}");
-        let is_lost = |history: &StoreHistory| is_of_lost_log(history, &key, &log);
-        if !site
-            .metadata
-            .as_ref()
-            .is_some_and(|server| server.history(is_lost))
-        {
+        let explain = |history: &StoreHistory| explain_object(history, &key, &log);
+        let server = site.metadata.as_ref();
+        let Some(known) = server.and_then(|server| server.history(explain)) else {
             return Err(text);
-        }
-        let known = exceptions::OBJECT_OF_LOST_TOPIC;
+        };
         leaks.push(Leak { text, known });
     }
     Ok(leaks)
 }
 
-/// Whether a restore has taken back the creation of the log that listed an object's ledger.
-fn is_of_lost_log(history: &StoreHistory, key: &str, log: &str) -> bool {
-    let id = key.trim_end_matches("-index").rsplit('-').next();
-    let Some(ledger) = id.and_then(|id| id.parse().ok()) else {
-        return false;
-    };
+fn explain_object(history: &StoreHistory, key: &str, log: &str) -> Option<Known> {
+    let id = key.trim_end_matches("-index").rsplit('-').next()?;
+    let ledger = id.parse().ok()?;
     let path = format!("{MANAGED_LEDGERS}/{log}");
-    let writes = history.writes().iter().filter(|write| write.path == path);
-    let creation = writes
-        .take_while(|write| !write.lists(ledger))
-        .filter(|write| write.is_creation)
-        .last();
-    creation.is_some_and(|write| history.is_undone(write))
+    let writes = Vec::from_iter(history.writes().iter().filter(|write| write.path == path));
+    let earlier = writes.iter().take_while(|write| !write.lists(ledger));
+    let creation = earlier.filter(|write| write.is_creation).last();
+    if creation.is_some_and(|write| history.is_undone(write)) {
+        return Some(exceptions::OBJECT_OF_LOST_TOPIC);
+    }
+    // `accept-restore` writes the list twice, and a deletion marks it once. Opening it adds another write.
+    let is_deleted_unopened = |(index, write): (usize, &&Write)| {
+        let mut next_writes = writes[index + 1..].iter().take(4);
+        write.lists(ledger)
+            && history.is_undone(write)
+            && next_writes.any(|next| next.value.is_none())
+    };
+    let mut all = writes.iter().enumerate();
+    all.any(is_deleted_unopened)
+        .then_some(exceptions::RESTORE_LEAKS_OBJECT)
 }

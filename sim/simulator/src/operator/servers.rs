@@ -278,7 +278,7 @@ async fn replace_damaged_disks(site: &'static Site) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a restore has brought back the mark that a bookie's running process had removed.
+/// Whether a restore has brought back the mark that a bookie had removed.
 fn has_restored_rebuild_mark(site: &Site, bookie: &Machine) -> bool {
     let Some(server) = &site.metadata else {
         return false;
@@ -287,11 +287,7 @@ fn has_restored_rebuild_mark(site: &Site, bookie: &Machine) -> bool {
     server.version(&path).is_some()
         && server.history(|history| {
             let last = history.writes().iter().rfind(|write| write.path == path);
-            last.is_some_and(|write| {
-                write.value.is_none()
-                    && Some(write.process) == bookie.process()
-                    && history.is_undone(write)
-            })
+            last.is_some_and(|write| write.value.is_none() && history.is_undone(write))
         })
 }
 

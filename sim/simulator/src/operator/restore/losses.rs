@@ -94,6 +94,9 @@ fn lost_copies(ledger: &Ledger, lost: &[&Machine]) -> usize {
 /// `None` for a ledger whose loss breaks no promise, such as a subscription's.
 fn contents(site: &Site, ledger: &Ledger) -> Option<LedgerContents> {
     if let Some(schema) = ledger.schema() {
+        if schema == DEAD_LETTER_TOPIC {
+            return Some(LedgerContents::DeadLetterSchema);
+        }
         return topic_named(schema).map(LedgerContents::Schema);
     }
     let owner = ledger.owner()?;
