@@ -20,7 +20,7 @@ const RESERVED_PREFIXES: [&str; 2] = [
 
 /// Expectation: libraries send acks up to 100 ms late, so the nack of one message can overtake the acks of
 /// the rest of its batch.
-pub(crate) const GROUPED_ACKS_DELAY: Duration = Duration::from_millis(250);
+const GROUPED_ACKS_DELAY: Duration = Duration::from_millis(250);
 
 const DELIVERIES_MAX: u64 = 1_000_000;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
