@@ -165,6 +165,9 @@ impl Dispatcher {
             State::Waiting(Wait::Backoff(until)) => Reason::Backoff {
                 left: until.since(now.instant),
             },
+            State::Waiting(Wait::DeadLetter) if self.is_paused && self.is_redrive() => {
+                Reason::Paused
+            }
             State::Waiting(Wait::Copy | Wait::DeadLetter | Wait::NextCopy) if self.is_redrive() => {
                 Reason::Returning {
                     error: self.copy_error().map(str::to_owned),

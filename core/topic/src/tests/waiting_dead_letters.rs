@@ -255,14 +255,17 @@ fn a_pause_stops_a_running_redrive() {
     }
     act(&mut fixture, Return(All, NonZeroU32::new(1)));
     assert_eq!(returned(&mut fixture), "0");
+    let cursor = redrive_cursor(&TopicName::parse(SOURCE).unwrap(), "work");
     for (is_paused, expected) in [(true, ""), (false, "1")] {
         let op = AdminOp::Control {
-            subscription: redrive_cursor(&TopicName::parse(SOURCE).unwrap(), "work"),
+            subscription: cursor.clone(),
             control: hulse_events::Control::Pause(is_paused),
         };
         assert_done(&mut fixture, op);
         fixture.advance(if is_paused { 5000 } else { 0 });
         assert_eq!(returned(&mut fixture), expected);
+        let why = fixture.topic.why(&cursor, None, fixture.now()).unwrap();
+        assert_eq!(why.reason == "paused", is_paused, "{}", why.text);
     }
 }
 

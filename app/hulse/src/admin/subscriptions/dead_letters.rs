@@ -137,7 +137,10 @@ pub fn redrive(
     let (verb, count) = if selection.dry_run {
         ("would return", selected.unwrap_or(0))
     } else {
-        ("returned", redrive_progress::wait(control.api, &outcome)?)
+        (
+            "returned",
+            redrive_progress::wait(control.api, &outcome, rate.is_some())?,
+        )
     };
     let mut text = format!(
         "{verb} {} from {} to {subject}",

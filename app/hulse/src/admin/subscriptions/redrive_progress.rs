@@ -54,7 +54,7 @@ impl Part {
 }
 
 /// Waits for the redrive that the broker's response describes. Returns how many messages it has returned.
-pub fn wait(api: &Api, outcome: &Value) -> Result<u64> {
+pub fn wait(api: &Api, outcome: &Value, has_rate: bool) -> Result<u64> {
     let cursor = outcome["subscription"].as_str().unwrap_or_default();
     let mut parts = parts(api, outcome)?;
     let mut advanced_at = Instant::now();
@@ -66,7 +66,7 @@ pub fn wait(api: &Api, outcome: &Value) -> Result<u64> {
             return Ok(returned(&parts));
         }
         if advanced_at.elapsed() >= PATIENCE {
-            require_only_slow(api, cursor, &parts)?;
+            require_only_slow(api, cursor, &parts, has_rate)?;
             advanced_at = Instant::now();
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -122,7 +122,7 @@ fn poll(api: &Api, cursor: &str, parts: &mut [Part]) -> Result<bool> {
 }
 
 /// Fails with the cause, unless every unfinished part only waits for its rate.
-fn require_only_slow(api: &Api, cursor: &str, parts: &[Part]) -> Result<()> {
+fn require_only_slow(api: &Api, cursor: &str, parts: &[Part], has_rate: bool) -> Result<()> {
     let unfinished = parts.iter().filter(|part| !part.is_finished());
     let left: u64 = parts.iter().filter_map(|part| part.backlog).sum();
     for Part { topic, .. } in unfinished {
@@ -133,6 +133,8 @@ fn require_only_slow(api: &Api, cursor: &str, parts: &[Part]) -> Result<()> {
             reasons.find(|it| it["reason"] != "caught-up" && it["reason"] != "after-redrive");
         let reason = match found {
             Some(found) if found["reason"] == "rate-limited" => continue,
+            // After a batch, it pauses for as long as all its messages take at that rate.
+            Some(found) if has_rate && found["reason"] == "dead-letter" => continue,
             Some(found) => cell(&found["text"]),
             None => "no reason is known".to_owned(),
         };

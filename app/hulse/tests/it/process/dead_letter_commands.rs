@@ -402,8 +402,10 @@ fn a_batch_that_cannot_be_split_is_listed_and_explains_a_small_limit() {
     let (code, error) = refusal(&broker, "subscriptions redrive t s --limit 5 --yes");
     assert_ne!(code, Some(0));
     assert!(error.contains("cannot be split"), "{error}");
-    let redrive = "subscriptions redrive t s --limit 6 --yes";
-    assert_eq!(json(&broker, redrive)["returned"], 6);
+    // The pause after the batch is longer than the command's patience.
+    publish(&broker, "t-s-DLQ", &["later"]);
+    let redrive = "subscriptions redrive t s --limit 7 --rate 1 --yes";
+    assert_eq!(json(&broker, redrive)["returned"], 7);
 }
 
 #[test]
