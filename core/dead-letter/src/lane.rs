@@ -512,7 +512,11 @@ impl Lane {
             };
             publishes.push((copy.message().index, publish));
         }
-        self.open_copy = producer_ids.first().copied().filter(|_| has_more_chunks);
+        self.open_copy = if has_more_chunks {
+            producer_ids.first().copied()
+        } else {
+            None
+        };
         if let Some(mut transfer) = self.queue.pop_front() {
             transfer.on_published(publishes.len());
             if transfer.awaits_receipts() {

@@ -98,8 +98,8 @@ impl Owner {
         }
     }
 
-    /// Whether a redrive for `addressee` returns the dead letter. One that gives no hint goes to whoever
-    /// asks, because the operator has then named its dead-letter topic.
+    /// Whether a redrive for `addressee` returns the dead letter. One that names no subscription goes to
+    /// any that asks, because the operator has then named its dead-letter topic.
     #[must_use]
     pub fn is(&self, addressee: &Addressee) -> bool {
         if self.topic.base() != addressee.topic.base() {

@@ -210,10 +210,15 @@ impl LoadedTopic {
     /// The earliest deadline of any component.
     pub(crate) fn next_deadline(&self, ctx: &Context<'_>) -> Option<Instant> {
         let now = ctx.now.instant;
+        let scan_deadline = if self.is_ready() {
+            self.backlog.dead_letter_scan_deadline()
+        } else {
+            None
+        };
         Instant::earliest(&[
             self.subscriptions.first_deadline(),
             self.backlog.quota_deadline(),
-            (self.backlog.dead_letter_scan_deadline()).filter(|_| self.is_ready()),
+            scan_deadline,
             self.open_log_deadline(),
             self.publisher.publish_throttle_deadline(ctx.shared, now),
             ctx.in_flight.dead_letter_deadline(now),

@@ -60,11 +60,11 @@ impl Dispatcher {
     /// the policy can count this as a failed delivery of all its messages. But any one of several may
     /// be the cause, so only a message that was alone can lose its last attempt that way.
     pub fn on_connection_lost(&mut self, client_key: ClientKey, view: &TopicView<'_>, now: Now) {
-        let policy = self
-            .policy()
-            .filter(|policy| policy.counts_lost_connections);
-        let Some(policy) = policy.filter(|_| self.mode.is_shared()).cloned() else {
-            return;
+        let policy = match self.policy() {
+            Some(policy) if policy.counts_lost_connections && self.mode.is_shared() => {
+                policy.clone()
+            }
+            _ => return,
         };
         self.recall_unsent(Some(client_key), view.settings);
         let held = self

@@ -118,9 +118,12 @@ impl LoadedTopic {
             .backlog_manager(ctx.config)
             .scan_dead_letters(true, ctx);
         let backlog = self.backlog(ctx.config);
-        let Some(waiting) = backlog.waiting_dead_letters().filter(|_| is_indexed) else {
-            let op = AdminOp::DeadLetters(request, action);
-            return wait(caller, op, WaitsFor::DeadLetterIndex, ctx);
+        let waiting = match backlog.waiting_dead_letters() {
+            Some(waiting) if is_indexed => waiting,
+            _ => {
+                let op = AdminOp::DeadLetters(request, action);
+                return wait(caller, op, WaitsFor::DeadLetterIndex, ctx);
+            }
         };
 
         let addressee = self.subscriptions.known_addressee(&request);
@@ -137,21 +140,13 @@ impl LoadedTopic {
             listed: listed.map(|one| (one.position, one.index())).collect(),
             is_partial: waiting.is_partial(),
         });
-        match (action, selected.last().copied()) {
+        let redrive = match (action, selected.last().copied()) {
             (DeadLetterAction::Return(DeadLetterSelection::All, rate), _) => {
                 let mut redrive = self.redrive_of_all(&request, rate);
                 if !report.is_partial {
                     redrive.until = self.backlog.dead_letters_indexed_to();
                 }
-                let reply = (caller, Some(report));
-                self.subscriptions.start_redrive(
-                    &self.ledgers,
-                    reply,
-                    &request,
-                    redrive,
-                    start,
-                    ctx,
-                );
+                redrive
             }
             (DeadLetterAction::Return(_, rate), Some(last)) => {
                 let extent = match (selection, last.index()) {
@@ -163,21 +158,12 @@ impl LoadedTopic {
                     let text = "A redrive to this subscription is running: wait for its end, or return all";
                     return caller.reject(ErrorCode::NotAllowedError, text, ctx);
                 }
-                let redrive = Redrive {
+                Redrive {
                     addressee,
                     until: last.position,
                     extent,
                     rate,
-                };
-                let reply = (caller, Some(report));
-                self.subscriptions.start_redrive(
-                    &self.ledgers,
-                    reply,
-                    &request,
-                    redrive,
-                    start,
-                    ctx,
-                );
+                }
             }
             (DeadLetterAction::Discard(_), Some(_)) => {
                 let discarded = match selection {
@@ -185,7 +171,7 @@ impl LoadedTopic {
                     _ => Discarded::Messages(selected),
                 };
                 let reply = (caller, Some(report));
-                self.subscriptions.discard_dead_letters(
+                return self.subscriptions.discard_dead_letters(
                     &self.ledgers,
                     reply,
                     &request,
@@ -194,8 +180,11 @@ impl LoadedTopic {
                 );
             }
             (DeadLetterAction::List(_), _) | (_, None) => {
-                caller.respond(Ok(AdminResult::DeadLetters(report)), ctx);
+                return caller.respond(Ok(AdminResult::DeadLetters(report)), ctx);
             }
-        }
+        };
+        let reply = (caller, Some(report));
+        self.subscriptions
+            .start_redrive(&self.ledgers, reply, &request, redrive, start, ctx);
     }
 }

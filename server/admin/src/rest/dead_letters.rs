@@ -100,7 +100,9 @@ async fn list(
     let topics = source.dead_letter_topics(broker, from.as_ref()).await?;
     source.require_traces(&topics)?;
     topics.names().iter().try_for_each(authorize)?;
-    if let Some(from) = from.filter(|_| topics.is_empty()) {
+    if let Some(from) = from
+        && topics.is_empty()
+    {
         return Err(ApiError::topic_not_found(&from));
     }
     let request = source.request(broker, &topics, None).await?;
