@@ -97,7 +97,10 @@ impl Model {
         let restores = restores.filter(|change| change.is_restore());
         let restored_at = restores.map(|change| change.ended).max();
         let is_edge = self.settings.topology.edge() == Some(site);
-        let since = restored_at.filter(|_| is_edge).unwrap_or_default();
+        let since = match restored_at {
+            Some(at) if is_edge => at,
+            _ => Duration::ZERO,
+        };
         for progress in self.subscriptions[subscription].messages.values_mut() {
             progress.must_return |= progress
                 .dead_lettered

@@ -236,22 +236,34 @@ impl Model {
             .any(|change| change.effect == Effect::HandBack && change.ended > highest.at);
         if !is_handed_back && !self.has_moved_cursor(subscription) {
             let detail = format!(" comes with a count of {count} after {}", highest.count);
-            let failed_saves = &self.subscriptions[subscription].failed_saves;
-            let known = failed_saves.contains(&session.log);
-            let known = known.then_some(UNSTORED_FAILURE);
+            let is_unstored = self.has_failed_save_since_failure(session, id);
+            let known = is_unstored.then_some(UNSTORED_FAILURE);
             self.find_for("failures forgotten", subscription, id, &detail, known);
         }
+    }
+
+    /// Whether a write of the cursor has failed that can have had this message's count.
+    fn has_failed_save_since_failure(&self, session: &Session, id: MessageId) -> bool {
+        let state = &self.subscriptions[session.subscription];
+        let progress = state.messages.get(&id);
+        let earliest_failure = match progress.and_then(|progress| progress.first_rejection) {
+            Some(rejection) if !state.settings.counts_lost_connections => rejection.at,
+            _ => self.messages[id].sent_at,
+        };
+        let failed_at = state.failed_saves.get(&session.log);
+        failed_at.is_some_and(|at| *at >= earliest_failure)
     }
 
     /// Whether a write of any of a log's cursors has failed.
     pub fn has_failed_save(&self, log: Log) -> bool {
         let mut all = self.subscriptions.iter();
-        all.any(|state| state.failed_saves.contains(&log))
+        all.any(|state| state.failed_saves.contains_key(&log))
     }
 
     /// A broker has reported that it could not store a subscription's cursor.
     pub fn see_failed_save(&mut self, subscription: usize, log: Log) {
-        self.subscriptions[subscription].failed_saves.insert(log);
+        let failed_saves = &mut self.subscriptions[subscription].failed_saves;
+        failed_saves.insert(log, self.now);
     }
 
     /// A consumer has got a copy that a redrive has stored at this position.

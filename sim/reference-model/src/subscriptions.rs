@@ -82,8 +82,8 @@ pub(crate) struct SubscriptionState {
     pub session_count: usize,
     /// The entries that have become dead letters although no application has rejected them.
     pub unrejected_dead_letters: BTreeSet<(Log, Position)>,
-    /// The logs on which a write of its cursor has failed.
-    pub failed_saves: BTreeSet<Log>,
+    /// When a write of its cursor has last failed on a log.
+    pub failed_saves: BTreeMap<Log, Duration>,
     pub redelivery_counts: BTreeMap<(Log, Position), SeenCount>,
     /// The cursor that knows what has been returned to it may have been deleted.
     pub has_forgotten_redrives: bool,
@@ -159,7 +159,7 @@ impl Model {
             sessions: BTreeMap::new(),
             session_count: 0,
             unrejected_dead_letters: BTreeSet::new(),
-            failed_saves: BTreeSet::new(),
+            failed_saves: BTreeMap::new(),
             redelivery_counts: BTreeMap::new(),
             has_forgotten_redrives: false,
         });

@@ -92,9 +92,12 @@ impl Model {
             id, outcome, site, ..
         } = *transaction;
         let text = format!("{evidence}, but transaction {number} {id:?} has {outcome:?}");
-        // Such a coordinator lacks its newer ledger, and does not find the transaction.
-        let is_unknown = self.during_restore_of(site).filter(|_| !is_committed);
-        self.find(check, text, self.restore_fault(number).or(is_unknown));
+        // A coordinator on a rolled-back store lacks its newer ledger, and does not find the transaction.
+        let mut known = self.restore_fault(number);
+        if known.is_none() && !is_committed {
+            known = self.during_restore_of(site);
+        }
+        self.find(check, text, known);
     }
 
     /// Whether a message was stored and aborted, and deduplication knows that its sequence id is free.
