@@ -115,6 +115,9 @@ impl Progress {
 pub(super) struct Rollback {
     /// Never empty.
     possibilities: Vec<Progress>,
+    /// What a plain ack has left, and has not been sent since. The application may have processed it,
+    /// and would then not acknowledge it again without another copy.
+    to_repeat: Places,
 }
 
 impl Rollback {
@@ -122,6 +125,7 @@ impl Rollback {
     pub fn new() -> Rollback {
         Rollback {
             possibilities: vec![Progress::default()],
+            to_repeat: Places::default(),
         }
     }
 
@@ -137,6 +141,7 @@ impl Rollback {
         {
             self.merge_all();
         }
+        self.to_repeat.remove(run.clone());
         for progress in &mut self.possibilities {
             match progress.ahead.back_mut() {
                 // Two parts of a batch stay apart, because a plain ack can stand for either.
@@ -233,6 +238,12 @@ impl Rollback {
         }
     }
 
+    /// Makes these messages [`Self::missing`] once. They stay processed in the possibilities in which
+    /// they are, or the doubt would never end.
+    pub fn repeat(&mut self, messages: &Places) {
+        self.to_repeat.insert_all(messages);
+    }
+
     /// It is not known which of these messages are given back, so an ack can still name the old copy of any.
     pub fn give_back_some_of(&mut self, messages: &Places) {
         self.give_back(messages);
@@ -256,6 +267,7 @@ impl Rollback {
 
     /// Nothing before this place is given back any more. Its copies can still be named.
     pub fn on_acked_before(&mut self, end: Place) {
+        self.to_repeat.remove(Place::FIRST..end);
         for progress in &mut self.possibilities {
             progress.given_back.remove(Place::FIRST..end);
         }
@@ -297,11 +309,12 @@ impl Rollback {
         all
     }
 
-    /// What is given back, and may have no copy on its way.
+    /// What is given back or to be repeated, and may have no copy on its way.
     pub fn missing(&self) -> Places {
         let mut all = Places::default();
         for progress in &self.possibilities {
             let mut missing = progress.given_back.clone();
+            missing.insert_all(&self.to_repeat);
             for run in &progress.ahead {
                 missing.remove(run.clone());
             }

@@ -190,7 +190,7 @@ impl ConsumerRollback {
         let left_out = self.rollback.given_back().before(end);
         // If the last repeat has only brought the same ack, further ones would use up all permits.
         if self.repeated_for.replace(end) != Some(end) {
-            self.rollback.give_back(&left_out);
+            self.rollback.repeat(&left_out);
         }
         left_out
     }

@@ -149,3 +149,37 @@ proptest! {
         run.finish();
     }
 }
+
+/// A consumer with a queue of one gets three batches after their individual acks have aborted. Its library
+/// cannot name the part of the second that it gets, so it names the first again.
+#[test]
+fn repeats_end_the_doubt_about_plain_acks() {
+    let all = Place::FIRST..Place::after(at(2));
+    let mut rollback = Rollback::new();
+    rollback.on_sent(all.clone());
+    rollback.give_back_some_of(&Places::of(all));
+    let mut unacked = BTreeSet::from([0, 1, 2]);
+    let mut to_send = VecDeque::from([0, 1, 2]);
+    for _ in 0..20 {
+        let Some(message) = to_send.pop_front() else {
+            break;
+        };
+        rollback.on_sent(entry(at(message)));
+        let named = if message == 1 { 0 } else { message };
+        let end = Place::after(at(named));
+        rollback.on_ack(Named {
+            end,
+            is_plain: true,
+            may_precede_batch: true,
+        });
+        let left_out = rollback.given_back().before(end);
+        rollback.repeat(&left_out);
+        unacked.retain(|other| *other > named || left_out.has_any_of(at(*other)));
+        for &other in &unacked {
+            if rollback.missing().has_any_of(at(other)) && !to_send.contains(&other) {
+                to_send.push_back(other);
+            }
+        }
+    }
+    assert_eq!(unacked, BTreeSet::new());
+}
