@@ -6,6 +6,7 @@ pub(crate) mod dead_letter_retention;
 pub(crate) mod dead_letter_scan;
 mod disk_space;
 pub(crate) mod quota;
+pub(crate) mod size_scan;
 mod transactions;
 pub(crate) mod trimming;
 mod ttl;
@@ -28,6 +29,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Backlog {
     quota: BacklogCheck,
+    /// Where the latest scan for a size quota has ended.
+    scanned: Option<Box<size_scan::Prefix>>,
     /// The next TTL check; `None` if nothing can expire.
     expiry_due: Option<Instant>,
     /// The topic has a dead-letter name, or the broker has sent dead letters to it.
@@ -61,6 +64,7 @@ impl Backlog {
     pub fn new(topic: &TopicName) -> Backlog {
         Backlog {
             quota: BacklogCheck::default(),
+            scanned: None,
             expiry_due: None,
             is_dead_letter_topic: is_dead_letter_or_retry_topic(topic),
             dead_letters_released_to: Position::EARLIEST,
@@ -202,7 +206,13 @@ impl BacklogView<'_> {
             .map(move |(name, start)| (name, start.max(settled_to)))
     }
 
+    /// An estimate, unless a scan has ended at `start`.
     fn bytes_after(&self, start: Position) -> u64 {
+        if let Some(scanned) = &self.state.scanned
+            && scanned.last() == start
+        {
+            return scanned.bytes_after(self.ledgers);
+        }
         let ranges = self.ledgers.entry_ranges();
         self.ledgers.sizes().bytes_after(start, ranges)
     }

@@ -2,6 +2,7 @@
 
 use crate::admission_queue::AdmissionQueue;
 use crate::backlog::age_search::AgeSearch;
+use crate::backlog::size_scan::SizeScan;
 use crate::compaction::stats::CompactionStats;
 use crate::config::TopicConfig;
 use crate::properties::PropertyChanges;
@@ -59,6 +60,7 @@ impl InFlight {
                 | PendingOp::LastMessageId
                 | PendingOp::Markers(..)
                 | PendingOp::BacklogAge(_)
+                | PendingOp::SizeScan(_)
                 | PendingOp::DeadLetterScan(_)
                 | PendingOp::AgeSearch(..) => continue,
             };
@@ -121,6 +123,8 @@ pub(crate) enum PendingOp {
     DeadLetterScan(Position),
     /// A search for entries past the TTL or the age quota.
     AgeSearch(Box<AgeSearch>),
+    /// A search for the entries beyond the size quota.
+    SizeScan(Box<SizeScan>),
     Recount(Box<Recount>),
     /// An admin trim.
     Trim(Caller),

@@ -172,8 +172,8 @@ impl Model {
                     * (message.content.bytes + message.content.chunks * OVERHEAD_BYTES);
             }
         }
-        // Eviction aims at 90% of the limit, with the average size of a ledger's entries.
-        bytes >= limit / 2
+        // Eviction aims at 90% of the limit.
+        bytes > limit / 10 * 9
     }
 
     /// How many of the discarded entries were certainly in the backlog.

@@ -23,7 +23,7 @@ pub(super) struct BacklogCheck {
     /// When the next check is due.
     pub due: Option<Instant>,
     /// The oldest unacknowledged entry and its publish time, in Unix milliseconds.
-    oldest: Option<(Position, u64)>,
+    oldest: Option<Box<(Position, u64)>>,
     /// The publish time from the read that is currently being handled.
     just_read: Option<u64>,
     /// The oldest entry is being read.
@@ -50,7 +50,7 @@ impl BacklogView<'_> {
 
     /// The publish time of the oldest unacknowledged entry, if it has been read.
     pub(crate) fn oldest_published_ms(&self) -> Option<u64> {
-        let (position, published_ms) = self.state.quota.oldest?;
+        let (position, published_ms) = *self.state.quota.oldest.as_deref()?;
         (self.oldest_unacked() == Some(position)).then_some(published_ms)
     }
 
@@ -167,7 +167,7 @@ impl BacklogManager<'_> {
             .ledgers
             .store_time_if_skewed(position, published_ms, ctx.now.wall);
         let published_ms = stored_ms.unwrap_or(published_ms);
-        self.state.quota.oldest = Some((position, published_ms));
+        self.state.quota.oldest = Some(Box::new((position, published_ms)));
         self.state.quota.just_read = Some(published_ms);
         self.state.quota.is_reading = false;
         let is_checking = std::mem::take(&mut self.state.quota.is_checking);
@@ -209,7 +209,7 @@ impl BacklogManager<'_> {
                 "the backlog is {bytes} bytes, the quota is {limit}"
             ));
         }
-        self.evict_by_size(bytes, limit, ctx);
+        self.evict_by_size(limit, ctx);
         None
     }
 
@@ -228,23 +228,6 @@ impl BacklogManager<'_> {
         }
         self.evict_by_age(limit, ctx);
         None
-    }
-
-    /// Acknowledges the oldest entries until the backlog is at 90% of the quota.
-    fn evict_by_size(&mut self, bytes: u64, limit: u64, ctx: &mut Context<'_>) {
-        let Some(mark_delete) = self.view().quota_start() else {
-            return;
-        };
-        let surplus = bytes.saturating_sub(eviction_target(limit));
-        if let Some(up_to) = self.ledgers.sizes().position_after_bytes(
-            mark_delete,
-            surplus,
-            self.ledgers.entry_ranges(),
-        ) {
-            ctx.shared.evictions.0 += 1;
-            let reason = format!("the backlog was {bytes} bytes, the quota is {limit}");
-            self.evict(self.subscriptions_in_range(..up_to), up_to, &reason, ctx);
-        }
     }
 
     /// Starts a search for entries older than 90% of the age quota.
@@ -266,7 +249,7 @@ impl BacklogManager<'_> {
         self.evict(names, up_to, reason, ctx);
     }
 
-    fn evict(
+    pub(super) fn evict(
         &mut self,
         names: Vec<Arc<str>>,
         up_to: Position,
@@ -316,6 +299,6 @@ pub(crate) fn quota_exceeded_error(policy: BacklogQuotaPolicy) -> (ErrorCode, St
 }
 
 /// Pulsar evicts down to 90% of a quota, so that the next entry does not exceed it again.
-fn eviction_target(limit: u64) -> u64 {
+pub(super) fn eviction_target(limit: u64) -> u64 {
     limit / 10 * 9 + limit % 10 * 9 / 10
 }

@@ -36,8 +36,7 @@ impl LedgerSizes {
     /// The size of the entries after `mark_delete`. Within its ledger, entries are assumed to be
     /// equally large.
     pub fn bytes_after(&self, mark_delete: Position, entry_ranges: &EntryRanges) -> u64 {
-        let later = self.ledgers.range(mark_delete.ledger.saturating_add(1)..);
-        let later: u64 = later.map(|(_, bytes)| bytes).sum();
+        let later = self.bytes_after_ledger(mark_delete.ledger);
         let Some(bytes) = self.ledgers.get(&mark_delete.ledger) else {
             return later;
         };
@@ -46,34 +45,26 @@ impl LedgerSizes {
         later + share(*bytes, remaining, entries)
     }
 
-    /// The position up to which entries must be acknowledged to shrink the backlog after
-    /// `mark_delete` by at least `bytes`.
-    pub fn position_after_bytes(
-        &self,
-        mark_delete: Position,
-        bytes: u64,
-        entry_ranges: &EntryRanges,
-    ) -> Option<Position> {
-        let mut left = bytes;
-        for (ledger, size) in self.ledgers.range(mark_delete.ledger..) {
-            let entries = entries_of(*ledger, entry_ranges);
-            let before = match *ledger == mark_delete.ledger {
-                true => (mark_delete.entry.max(-1) + 1).unsigned_abs().min(entries),
-                false => 0,
-            };
-            let available = share(*size, entries - before, entries);
-            if available < left || entries == 0 {
-                left = left.saturating_sub(available);
-                continue;
+    /// The size of this ledger and all later ones.
+    pub fn bytes_from_ledger(&self, ledger: i64) -> u64 {
+        self.ledgers.range(ledger..).map(|(_, bytes)| bytes).sum()
+    }
+
+    /// The size of all later ledgers.
+    pub fn bytes_after_ledger(&self, ledger: i64) -> u64 {
+        self.bytes_from_ledger(ledger.saturating_add(1))
+    }
+
+    /// The ledger in which the log's last `kept` bytes begin, and how many of its bytes come before them.
+    pub fn surplus_over(&self, kept: u64) -> Option<(i64, u64)> {
+        let mut surplus = self.bytes().checked_sub(kept)?;
+        for (ledger, bytes) in self.ledgers.iter() {
+            if surplus <= *bytes {
+                return Some((*ledger, surplus));
             }
-            // Convert bytes to entries, rounding up to at least one.
-            let wanted = u128::from(left) * u128::from(entries);
-            let count = wanted.div_ceil(u128::from((*size).max(1))).max(1);
-            let count = u64::try_from(count).unwrap_or(u64::MAX);
-            let last = (before + count).min(entries);
-            return Some(Position::new(*ledger, i64::try_from(last).ok()? - 1));
+            surplus -= bytes;
         }
-        entry_ranges.last()
+        None
     }
 }
 

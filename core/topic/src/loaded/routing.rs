@@ -318,6 +318,9 @@ impl LoadedTopic {
             Some(PendingOp::AgeSearch(search)) => self
                 .backlog_manager(ctx.config)
                 .on_age_search_read(search, result, ctx),
+            Some(PendingOp::SizeScan(scan)) => self
+                .backlog_manager(ctx.config)
+                .on_size_scan_read(scan, result, &damaged, ctx),
             Some(PendingOp::Recount(recount)) => self.subscriptions.on_recount_read(
                 &mut self.ledgers,
                 recount,

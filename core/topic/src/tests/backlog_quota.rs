@@ -334,3 +334,35 @@ fn disabled_quota_check_evicts_nothing_after_a_restart() {
     fixture.consumer(1, 1, SubscriptionType::Shared);
     assert_eq!(fixture.topic.stats().backlog.bytes, 4000);
 }
+
+/// One entry of 5,000 bytes, and then nine of 100 in the same ledger.
+fn with_large_first_entry() -> Fixture {
+    let mut fixture = by_size(BacklogQuotaPolicy::ConsumerBacklogEviction);
+    fill(&mut fixture, 0);
+    fixture.publish_entry(2, 1, 0, sized_entry(0, 1, 5000));
+    for _ in 0..9 {
+        fixture.publish_entry(2, 1, 0, entry_of_100_bytes());
+    }
+    fixture
+}
+
+#[test]
+fn eviction_takes_no_small_entry_for_the_size_of_a_large_one() {
+    let mut fixture = with_large_first_entry();
+    fixture.advance(60_000);
+    assert_eq!(fixture.backlog(), 9);
+    fixture.advance(60_000);
+    assert_eq!(fixture.backlog(), 9);
+    assert_eq!(fixture.topic.stats().backlog.evictions_by_size, 1);
+}
+
+#[test]
+fn acknowledged_large_entry_causes_no_eviction() {
+    let mut fixture = with_large_first_entry();
+    fixture.ack(1, 1, &[at(0)]);
+    fixture.advance(60_000);
+    assert_eq!(fixture.backlog(), 9);
+    fixture.publish_entry(2, 1, 0, entry_of_100_bytes());
+    fixture.advance(60_000);
+    assert_eq!(fixture.topic.stats().subscriptions[0].mark_delete, at(1));
+}
