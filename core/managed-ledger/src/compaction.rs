@@ -119,7 +119,7 @@ impl ManagedLedger {
         if !matches!(self.phase, Phase::Open) || self.is_compacting() {
             return false;
         }
-        let custom = custom_metadata(&self.topic, Contents::Compacted, self.birth());
+        let custom = custom_metadata(&self.topic, Contents::Compacted, self.birth(), &[]);
         let quorum = self.settings.quorum;
         let create = |op_id| LedgerRequest::Create {
             op_id,

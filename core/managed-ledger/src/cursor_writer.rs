@@ -240,9 +240,16 @@ impl CursorWriter {
     /// Fails all pending operations when the log is lost.
     pub(crate) fn fail_pending(&mut self, ctx: &mut Context, error: &LogError) {
         let in_progress = match std::mem::replace(&mut self.step, Step::Finished) {
+            Step::InitializingLedger { ledger, op_id, .. } => {
+                // No node refers to it yet, so no later owner would find it.
+                ctx.delete_in_background(ledger.ledger, 0);
+                Some(CursorOp::Create {
+                    op_id,
+                    snapshot: Bytes::new(),
+                })
+            }
             Step::WritingInline { op_id, .. }
             | Step::CreatingLedger { op_id, .. }
-            | Step::InitializingLedger { op_id, .. }
             | Step::SwitchingLedger { op_id, .. } => Some(CursorOp::Create {
                 op_id,
                 snapshot: Bytes::new(),
@@ -392,6 +399,7 @@ impl CursorWriter {
             &self.topic,
             Contents::Cursor(self.name.to_string()),
             self.birth,
+            &[],
         );
         let pending_call = ctx.call(&self.caller, |op_id| LedgerRequest::Create {
             op_id,

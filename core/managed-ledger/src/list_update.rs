@@ -220,7 +220,12 @@ impl ManagedLedger {
         quorum: Option<Quorum>,
         effects: &mut Vec<Effect>,
     ) -> CallId {
-        let custom = custom_metadata(&self.topic, Contents::Entries, self.birth());
+        let custom = custom_metadata(
+            &self.topic,
+            Contents::Entries,
+            self.birth(),
+            &self.list.empty_ledgers,
+        );
         self.call(now, caller, effects, |op_id| LedgerRequest::Create {
             op_id,
             quorum,
@@ -271,10 +276,10 @@ impl ManagedLedger {
     /// Drops a ledger that has no confirmed entry.
     fn drop_current(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(current) = self.current.take() {
-            self.list
-                .ledgers
-                .retain(|listed| listed.ledger != current.ledger);
+            self.list.remove_empty(current.ledger);
             self.dropped.push(current.ledger);
+            // Its label does not say that this one is empty.
+            self.discard_next_ledger(now, effects);
             self.list_dirty = true;
             self.counters.rollovers += 1;
         }
@@ -417,6 +422,11 @@ impl ManagedLedger {
     /// stored must not appear later.
     fn record_sealed(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(current) = self.current.take() {
+            if current.has_unconfirmed() {
+                // Its label does not say where this one ends.
+                self.discard_next_ledger(now, effects);
+            }
+            self.list.empty_ledgers.clear();
             let (last_entry, length) = current.confirmed();
             if let Some(listed) = self
                 .list

@@ -176,6 +176,11 @@ impl CurrentLedger {
         !self.pending.is_empty()
     }
 
+    /// Whether bookies may have entries after the confirmed ones.
+    pub(crate) fn has_unconfirmed(&self) -> bool {
+        self.next_entry > self.confirmed + 1
+    }
+
     pub(crate) fn is_end_unknown(&self) -> bool {
         self.is_end_unknown
     }

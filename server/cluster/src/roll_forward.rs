@@ -22,6 +22,9 @@ pub struct Plan {
     ledgers: BTreeMap<(String, Contents), Vec<i64>>,
     /// The entry counts that later ledgers report.
     sealed: BTreeMap<i64, i64>,
+    /// The ledgers that later ones report as empty, with their key. What bookies have of them was never
+    /// confirmed.
+    empty: BTreeSet<(String, i64)>,
     /// Ledgers that a kept one replaces, so that nothing is lost with them.
     replaced: BTreeSet<i64>,
     /// When each log was created, by its persistence name. Of several with one name, the first.
@@ -61,24 +64,20 @@ impl Plan {
             let first = plan.created_ms.entry(label.log.clone()).or_insert(u64::MAX);
             *first = label.birth.log_created_ms.min(*first);
         }
-        for (
-            ledger,
-            salvage,
-            (
-                path,
-                Label {
-                    log,
-                    contents,
-                    birth,
-                },
-            ),
-        ) in targets
-        {
+        for (ledger, salvage, (path, label)) in targets {
+            let Label {
+                log,
+                contents,
+                birth,
+                empty_ledgers,
+            } = label;
             if plan.created_ms[&log] != birth.log_created_ms {
                 continue;
             }
             plan.sealed
                 .extend(birth.last_sealed.map(|last| (last.ledger, last.entry + 1)));
+            plan.empty
+                .extend(empty_ledgers.iter().map(|id| (path.clone(), *id)));
             if contents != Contents::Compacted
                 || LedgerList::default().replace_compacted(ledger, &salvage.body)
             {
@@ -90,6 +89,10 @@ impl Plan {
         }
         found.sort_unstable();
         for (key, _, ledger) in found {
+            if plan.empty.contains(&(key.0.clone(), ledger)) {
+                plan.replaced.insert(ledger);
+                continue;
+            }
             if key.1 != Contents::Entries {
                 plan.replaced
                     .extend(plan.ledgers.remove(&key).into_iter().flatten());
@@ -184,6 +187,9 @@ impl Plan {
                 match contents {
                     Contents::Entries => ledgers.iter().for_each(|it| list.add_newer(*it)),
                     _ => _ = list.replace_compacted(last, &survey.salvage[&last].body),
+                }
+                for (_, ledger) in self.empty.iter().filter(|(key, _)| key == path) {
+                    list.drop_empty(*ledger);
                 }
                 for &(ledger, entries, bytes) in &sizes {
                     list.close(ledger, entries, bytes, now.0.cast_signed());

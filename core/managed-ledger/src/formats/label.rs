@@ -6,7 +6,7 @@
 //! managed-ledger NAME, cursor CURSOR, birth B
 //! compactedTopic TOPIC, birth B
 //!
-//! B = when the log was created / the version of its list [/ its last sealed entry]
+//! B = when the log was created / the version of its list [/ its last sealed entry [/ empty ledgers]]
 //! ```
 
 use hulse_model::{Position, TopicName};
@@ -45,6 +45,9 @@ pub struct Label {
     pub contents: Contents,
     /// When it was created.
     pub birth: Birth,
+    /// The ledgers just before it that the log has dropped without a confirmed entry. Bookies may have
+    /// entries of them, which their producers have sent again.
+    pub empty_ledgers: Vec<i64>,
 }
 
 impl Label {
@@ -74,10 +77,12 @@ impl Label {
                 Some(Position::new(ledger.parse().ok()?, entry.parse().ok()?))
             }),
         };
+        let empty_ledgers = fields.next().unwrap_or_default().split('+');
         Some(Label {
             log,
             contents,
             birth,
+            empty_ledgers: empty_ledgers.filter_map(|id| id.parse().ok()).collect(),
         })
     }
 }
@@ -87,6 +92,7 @@ pub(crate) fn custom_metadata(
     topic: &TopicName,
     contents: Contents,
     birth: Birth,
+    empty_ledgers: &[i64],
 ) -> Vec<(String, Vec<u8>)> {
     let (component, key, name) = match contents {
         Contents::Compacted => (
@@ -110,14 +116,11 @@ pub(crate) fn custom_metadata(
     }
     let last_sealed = birth
         .last_sealed
-        .map_or_else(String::new, |it| format!("/{it}"));
-    pairs.push((
-        "pulsar/birth",
-        format!(
-            "{}/{}{last_sealed}",
-            birth.log_created_ms, birth.list_version
-        ),
-    ));
+        .map_or_else(String::new, |last| last.to_string());
+    let empty_ledgers = Vec::from_iter(empty_ledgers.iter().map(i64::to_string)).join("+");
+    let (created, version) = (birth.log_created_ms, birth.list_version);
+    let fields = format!("{created}/{version}/{last_sealed}/{empty_ledgers}");
+    pairs.push(("pulsar/birth", fields.trim_end_matches('/').to_owned()));
     Vec::from_iter(
         pairs
             .into_iter()

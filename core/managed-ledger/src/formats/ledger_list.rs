@@ -38,6 +38,9 @@ const REQUIRES_ENTRY_METADATA: &str = "hulse.requires.entry-metadata";
 /// versions of Hulse would ignore the takeover's hold.
 const REQUIRES_TAKEOVER: &str = "hulse.requires.takeover";
 
+/// A label names this many empty ledgers. Their own labels name earlier ones.
+const EMPTY_LEDGERS_MAX: usize = 4;
+
 /// One ledger of the list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedLedger {
@@ -79,6 +82,8 @@ pub struct LedgerList {
     pub highest_removed: Option<i64>,
     /// The last sealed entry as of the last trim. Stored only if no listed ledger has it.
     pub last_removed: Option<Position>,
+    /// The latest ledgers that were dropped without a confirmed entry, for the next ledger's label.
+    pub empty_ledgers: Vec<i64>,
     /// Offloaded copies whose objects are to be deleted.
     pub obsolete_copies: Vec<ObsoleteCopy>,
     /// When the log was created, milliseconds since 1970; 0 if that is unknown.
@@ -195,6 +200,7 @@ impl LedgerList {
             created_ms: info.hulse_created.unwrap_or(0),
             last_stored_ms: info.hulse_last_stored.unwrap_or(0),
             next_index: info.hulse_next_index,
+            empty_ledgers: info.hulse_empty_ledgers,
             excludes_pulsar,
             highest_removed: info.hulse_highest_ledger_id,
             last_removed: info.hulse_last_entry.and_then(|it| read_position(it).ok()),
@@ -209,6 +215,14 @@ impl LedgerList {
     #[must_use]
     pub fn highest_ledger(&self) -> Option<i64> {
         self.last_ledger().max(self.highest_removed)
+    }
+
+    /// Removes a ledger that has no confirmed entry.
+    pub(crate) fn remove_empty(&mut self, ledger: i64) {
+        self.ledgers.retain(|listed| listed.ledger != ledger);
+        self.empty_ledgers.push(ledger);
+        let surplus = self.empty_ledgers.len().saturating_sub(EMPTY_LEDGERS_MAX);
+        self.empty_ledgers.drain(..surplus);
     }
 
     /// Call before ledgers with entries are removed.
@@ -266,6 +280,7 @@ impl LedgerList {
             hulse_created: Some(self.created_ms).filter(|it| *it > 0),
             hulse_last_stored: Some(self.last_stored_ms).filter(|it| *it > 0),
             hulse_next_index: self.next_index,
+            hulse_empty_ledgers: self.empty_ledgers.clone(),
             hulse_obsolete_copies: (self.obsolete_copies.iter().map(ObsoleteCopy::encode))
                 .collect(),
             hulse_highest_ledger_id: self

@@ -45,6 +45,15 @@ impl LedgerList {
         }
     }
 
+    /// Drops a ledger that is listed as open, and is known to have no confirmed entry.
+    pub fn drop_empty(&mut self, ledger: i64) {
+        let mut listed = self.ledgers.iter();
+        if let Some(index) = listed.position(|open| open.ledger == ledger && open.entries == 0) {
+            self.ledgers.remove(index);
+            dropped_ledgers::add_to(self, ledger);
+        }
+    }
+
     /// Sets the end of a ledger that is listed as open.
     pub fn close(&mut self, ledger: i64, entries: i64, size: i64, now_ms: i64) {
         if let Some(listed) = self

@@ -67,6 +67,8 @@ pub struct ManagedLedgerInfo {
     pub hulse_last_stored: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "1006")]
     pub hulse_next_index: ::core::option::Option<u64>,
+    #[prost(int64, repeated, packed = "false", tag = "1007")]
+    pub hulse_empty_ledgers: ::prost::alloc::vec::Vec<i64>,
     #[prost(message, repeated, tag = "1010")]
     pub hulse_obsolete_copies: ::prost::alloc::vec::Vec<managed_ledger_info::LedgerInfo>,
 }

@@ -71,8 +71,10 @@ impl ManagedLedger {
             Ok((-1, _)) | Err(LedgerError::NoSuchLedger(_) | LedgerError::NoSuchEntry(..)) => {
                 if result.is_err() {
                     self.list.remember_highest();
+                    self.list.ledgers.retain(|listed| listed.ledger != ledger);
+                } else {
+                    self.list.remove_empty(ledger);
                 }
-                self.list.ledgers.retain(|listed| listed.ledger != ledger);
                 self.dropped.push(ledger);
             }
             Ok((last, length)) => {

@@ -5,6 +5,7 @@ use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
 use hulse_events::{LogError, LogReply, LogRequest};
 use hulse_managed_ledger::Settings;
+use hulse_managed_ledger::formats::label::Label;
 use hulse_model::Position;
 use std::time::Duration;
 
@@ -259,4 +260,49 @@ fn confirmed_entries_survive_faults_during_rollovers() {
             "seed {seed}"
         );
     }
+}
+
+#[test]
+fn a_fenced_log_deletes_the_cursor_ledger_that_no_node_refers_to() {
+    let mut fixture = Fixture::new(1, clustered());
+    let owner = open(&mut fixture);
+    let create = LogRequest::CreateCursor {
+        op_id: 1,
+        name: "sub".to_owned(),
+        snapshot: Bytes::from_static(b"0"),
+    };
+    request(&mut fixture, owner, create);
+    let save = LogRequest::SaveCursor {
+        op_id: 2,
+        name: "sub".to_owned(),
+        record: hulse_events::log::CursorRecord::Delta(Bytes::from_static(b"1")),
+    };
+    fixture.send(owner, save);
+    fixture.step();
+    let (&ledger, created) = fixture.storage.ledgers.iter_mut().next_back().unwrap();
+    created.fenced = true;
+    fixture.settle();
+    assert!(!fixture.owners[&owner].is_open());
+    assert_eq!(fixture.storage.deleted, [ledger]);
+}
+
+/// A restore would otherwise find the entries that single bookies have, and deliver them twice.
+#[test]
+fn a_ledger_names_the_empty_ones_before_it() {
+    let mut fixture = Fixture::new(1, clustered());
+    let owner = open(&mut fixture);
+    fixture.storage.unwritable = true;
+    append(&mut fixture, owner).unwrap_err();
+    append(&mut fixture, owner).unwrap_err();
+    let empty = fixture.storage.deleted.clone();
+    assert!(empty.len() >= 2, "{empty:?}");
+    fixture.storage.unwritable = false;
+    fixture.crash(owner);
+    let owner = open(&mut fixture);
+    let stored = append(&mut fixture, owner).unwrap();
+    let birth = &fixture.storage.ledgers[&stored.ledger].birth;
+    let label = Label::parse(&format!("managed-ledger t/n/persistent/t, birth {birth}")).unwrap();
+    let (named, earlier) = (label.empty_ledgers, label.birth.last_sealed);
+    assert!(!named.is_empty() && named.iter().all(|id| empty.contains(id)));
+    assert_eq!((named.len(), earlier), (2, None));
 }

@@ -46,6 +46,8 @@ pub struct Ledger {
     pub entries: Vec<Bytes>,
     pub sealed: bool,
     pub fenced: bool,
+    /// `pulsar/birth` of its custom metadata.
+    pub birth: String,
 }
 
 /// A request to either store.
@@ -186,9 +188,13 @@ impl Storage {
 
     fn execute_ledger(&mut self, request: LedgerRequest) -> LedgerReply {
         match request {
-            LedgerRequest::Create { op_id, .. } => {
+            LedgerRequest::Create { op_id, custom, .. } => {
                 self.next_ledger += 1;
-                self.ledgers.insert(self.next_ledger, Ledger::default());
+                let mut ledger = Ledger::default();
+                if let Some((_, birth)) = custom.iter().find(|(key, _)| key == "pulsar/birth") {
+                    ledger.birth = String::from_utf8_lossy(birth).into_owned();
+                }
+                self.ledgers.insert(self.next_ledger, ledger);
                 LedgerReply::Created {
                     op_id,
                     result: Ok(self.next_ledger),
