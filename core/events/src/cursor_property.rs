@@ -94,7 +94,7 @@ impl CursorProperty {
             Self::DeadLetterRole | Self::Failed | Self::Redrive | Self::EdgeCursorId => Ignore,
             // Pulsar has equivalents of these.
             Self::CompactedProgress | Self::CompactedLedger | Self::Replicated => Ignore,
-            // A hand-back needs transactional applications to have stopped.
+            // Only some of these keys mean returned messages, for which the hand-back looks by itself.
             Self::Rollback => Ignore,
             // These change no delivery.
             Self::AcksInOrder | Self::LinkRewinds | Self::UnusedSince => Ignore,

@@ -58,6 +58,8 @@ mod rollbacks;
 mod shared;
 mod single_active;
 
+pub use rollbacks::stored::has_returned_messages;
+
 pub(crate) use acks::Cut;
 pub(crate) use policy_changes::PolicyWarning;
 

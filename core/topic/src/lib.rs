@@ -48,6 +48,7 @@ mod transactions;
 
 pub use compaction::stats::{CompactionStats, CompactionStatus, CompactionWork};
 pub use dispatch::filtering::FilterTotals;
+pub use dispatch::has_returned_messages;
 pub use dispatch::resume_point::ResumePoint;
 pub use hulse_compaction::CompactionSettings;
 pub use hulse_replicated_subscriptions::{ReplicatedSubscriptionSettings, SnapshotStats};

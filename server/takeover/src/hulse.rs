@@ -25,7 +25,7 @@ use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_managed_ledger::record::{self, Kind, Part};
 use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Instant, Position};
-use hulse_topic::{ResumePoint, Sequences};
+use hulse_topic::{ResumePoint, Sequences, has_returned_messages};
 use hulse_transactions::StoredBuffer;
 use std::sync::Arc;
 
@@ -218,6 +218,12 @@ async fn add_cursor(
                 &ranges,
                 coordinators,
             );
+            if has_returned_messages(&cursor) {
+                bail!(
+                    "an abort has returned messages to a consumer, and Pulsar would let its next cumulative \
+                     ack take them: let a broker run until they are acknowledged or that consumer is closed"
+                );
+            }
             let mut names = Vec::from_iter(cursor.properties().keys().cloned());
             for property in CursorProperty::ALL {
                 let mut keys = names.iter().chain(cursor.string_properties().keys());

@@ -199,6 +199,13 @@ impl Dispatcher {
                 self.copy_again(message, view.settings);
                 continue;
             }
+            // A skip or a restore can leave the first chunks acknowledged while the rest is still to come.
+            // As in a delivery, the message is gone with their ledger, and no retry would bring it back.
+            if position != message && position < view.entry_ranges.start() {
+                self.cancel_copy(ctx);
+                self.discard(message, view, ctx);
+                continue;
+            }
             let entry = entry_at(position, &result);
             let target = self.dead_letter_topic(view.topic);
             match (entry, target) {

@@ -311,14 +311,22 @@ fn a_hand_back_names_what_prevents_it() {
     assert_refused(&[TOPIC, "no edge link"], &|it| {
         it.set(&edge, it.get(&format!("{PLAIN}/cumulative")))
     });
-    assert_refused(&[TOPIC, "dropped messages unseen"], &|it| {
-        let mut cursor = Cursor::at(Position::EARLIEST);
-        cursor.set_property("hulse.damaged.1.2.3", Some(1));
-        it.edit(
-            &format!("{PLAIN}/cumulative"),
-            |it: &mut ManagedCursorInfo| it.hulse_snapshot = Some(cursor.snapshot_bytes()),
-        );
-    });
+    for (property, reason) in [
+        ("hulse.damaged.1.2.3", "dropped messages unseen"),
+        (
+            "hulse.rollback.3.stale-entry",
+            "an abort has returned messages",
+        ),
+    ] {
+        assert_refused(&[TOPIC, reason], &|it| {
+            let mut cursor = Cursor::at(Position::EARLIEST);
+            cursor.set_property(property, Some(1));
+            it.edit(
+                &format!("{PLAIN}/cumulative"),
+                |it: &mut ManagedCursorInfo| it.hulse_snapshot = Some(cursor.snapshot_bytes()),
+            );
+        });
+    }
     assert_refused(
         &[
             "persistent://t/kept/transactional: ",

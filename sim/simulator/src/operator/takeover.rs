@@ -23,8 +23,9 @@ use tokio::time::{sleep, timeout};
 const STEP_SECONDS: u64 = 150;
 
 /// The refusals of a hand-back that only a running broker can clear.
-const INTENDED_REFUSALS: [&str; 5] = [
+const INTENDED_REFUSALS: [&str; 6] = [
     "a consumer has dropped messages unseen",
+    "an abort has returned messages to a consumer",
     "it is open: let a broker run",
     "its deletion or expansion is unfinished",
     "its deletion is unfinished",

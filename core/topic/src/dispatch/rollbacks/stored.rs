@@ -52,6 +52,12 @@ pub fn take_missing_ack(cursor: &mut Cursor) -> Option<Position> {
     Some(log_end)
 }
 
+/// Whether an abort has given messages back that a consumer's next cumulative ack could still cover.
+#[must_use]
+pub fn has_returned_messages(cursor: &Cursor) -> bool {
+    !consumers(cursor).is_empty()
+}
+
 /// The consumers that have [`Failures`].
 pub fn consumers(cursor: &Cursor) -> Vec<Identity> {
     let consumer = |key: &String| {

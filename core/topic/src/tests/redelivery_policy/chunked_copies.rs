@@ -126,3 +126,16 @@ fn a_policy_set_during_a_redelivery_waits_for_its_end() {
         assert_eq!(finish(fixture, Vec::new()), [[0, 1, 2]]);
     }
 }
+
+#[test]
+fn a_message_whose_first_chunks_are_trimmed_holds_up_no_other_dead_letter() {
+    let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
+    fixture.log.entries_per_ledger = 2;
+    publish_chunks(&mut fixture, 0..3);
+    let last = fixture.take_deliveries(1).pop().unwrap().position;
+    let first = Position::new(last.ledger, 0);
+    fixture.log.entries.retain(|position, _| *position >= first);
+    fixture.reply(hulse_events::LogReply::Trimmed { first });
+    fixture.redeliver(1, 1, &[last], None);
+    assert!(finish(fixture, Vec::new()).is_empty());
+}
