@@ -1,6 +1,8 @@
 //! What a client library does between the application and the broker.
 
-use crate::{Delivery, Known, MessageId, Model, Position, Session};
+use crate::known::ACK_NEVER_ARRIVED;
+use crate::subscriptions::Ack;
+use crate::{Delivery, Known, MessageId, Model, Place, Position, Session};
 
 impl Model {
     /// The application has acknowledged messages. Its library sends that later, or never.
@@ -23,6 +25,26 @@ impl Model {
         self.progress(session.subscription, id)
             .threat
             .get_or_insert(known);
+    }
+
+    /// A plain cumulative ack covers what an earlier connection has acknowledged in a transaction
+    /// without a receipt.
+    pub(crate) fn see_plain_cumulative_ack(&mut self, session: &Session, last: Place) {
+        let is_unanswered = |ack: &Ack| {
+            let (log, place) = ack.copy;
+            ack.transaction.is_some()
+                && ack.is_cumulative
+                && ack.confirmed_at.is_none()
+                && ack.session < session.started
+                && log == session.log
+                && place < last
+        };
+        let messages = &mut self.subscriptions[session.subscription].messages;
+        for progress in messages.values_mut() {
+            if progress.acks.iter().any(is_unanswered) {
+                progress.threat.get_or_insert(ACK_NEVER_ARRIVED);
+            }
+        }
     }
 
     /// A cumulative ack names a message that the application got before a rewind or a reconnect.

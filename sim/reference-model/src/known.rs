@@ -46,6 +46,11 @@ pub const ACK_IN_DOUBT: Known = Known::exception(
     "A cumulative ack does not say which copy it names. If that can be one from before an abort, it leaves what the abort has given back.",
 );
 
+pub(crate) const ACK_NEVER_ARRIVED: Known = Known::exception(
+    "AckNeverArrived",
+    "If a transaction's cumulative ack is lost with its connection, a plain one on the next connection takes its messages.",
+);
+
 pub(crate) const FORMER_OWNER: Known = Known::exception(
     "FormerOwner",
     "A broker that has not noticed the end of its lease delivers what was acknowledged at the new owner.",

@@ -266,14 +266,14 @@ impl Model {
         };
         let rewound = earlier.filter(|it| is_rewound(it.1));
         let rewound = Vec::from_iter(rewound.map(|(&place, &id)| Delivery { id, place }));
-        if let Some(last) = last
-            && transaction.is_some()
-        {
-            self.subscriptions[session.subscription].holds.push(Hold {
+        match (last, transaction) {
+            (Some(last), Some(_)) => self.subscriptions[session.subscription].holds.push(Hold {
                 log: session.log,
                 up_to: last.place,
                 sent_at: self.now,
-            });
+            }),
+            (Some(last), None) => self.see_plain_cumulative_ack(session, last.place),
+            (None, _) => {}
         }
         for delivery in rewound.iter().chain(deliveries) {
             let ack = Ack {

@@ -61,7 +61,7 @@ fn explain_in_cluster(
             || next_step.is_some_and(|write| rollback.undoes(write.at))
     });
     let is_of_conversion = last_step.process.host() == site.command_host();
-    if is_split && is_of_conversion {
+    if is_of_conversion && (is_split || has_lost_journal(history, last_step)) {
         return Ok(exceptions::LEFTOVER_AFTER_RESTORE);
     }
     if is_split {
@@ -78,6 +78,16 @@ fn explain_in_cluster(
         }
         Some(_) => Err(format!("{host} dropped from {} at {at:?}", last_step.path)),
     }
+}
+
+/// Whether `accept-restore` has since deleted a conversion's journal, because its bookies were lost.
+fn has_lost_journal(history: &StoreHistory, step: &Write) -> bool {
+    let all = history.writes().iter().filter_map(Write::ledger);
+    let journals = Vec::from_iter(all.filter(|ledger| ledger.label().starts_with("takeover ")));
+    history.writes_since(step.at).iter().any(|write| {
+        let is_journal = |id| journals.iter().any(|journal| journal.id == id);
+        write.process == Process::current() && write.deleted_ledger().is_some_and(is_journal)
+    })
 }
 
 /// Whether the process of a write lost an answer about the ledger, or was stopped or fenced before it

@@ -24,6 +24,8 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
 
     let _held = broker.hold().await;
     end(broker).await;
+    // An upload that is under way would otherwise land in the restored bucket.
+    world.let_requests_arrive().await;
     broker.recover_disk();
     let used_until = highest_ledger(site).map_or(0, |ledger| ledger + 1);
     broker.restore(files);
