@@ -1,11 +1,11 @@
 //! Seals the ledgers of a log that nobody writes to, so that its next owner has none to recover.
 //! The next entry or cursor record starts a new ledger. In a cluster, a trial ledger first shows that
-//! this is possible, because an open ledger still takes writes when too few bookies are left for a new one.
+//! this is possible, because an open ledger still takes writes when the metadata store refuses a new one.
 
 use crate::context::{Caller, Context, Effect};
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger};
-use hulse_model::ledger::{LedgerReply, Quorum};
+use hulse_model::ledger::LedgerReply;
 use hulse_model::{Instant, Now};
 use std::time::Duration;
 
@@ -49,16 +49,7 @@ impl ManagedLedger {
             return;
         }
         if self.settings.is_clustered {
-            // A creation needs answers from its ack quorum. Here all must answer, because a dead
-            // bookie stays registered until its session ends.
-            let default = self.settings.default_ensemble_size;
-            let ensemble = self.settings.quorum.map_or(default, |it| it.ensemble);
-            let all = Quorum {
-                ensemble,
-                write: ensemble,
-                ack: ensemble,
-            };
-            self.request_ledger(now, &Caller::InactivityCheck, Some(all), effects);
+            self.request_ledger(now, &Caller::InactivityCheck, self.settings.quorum, effects);
         } else {
             self.seal_inactive(now, effects);
         }

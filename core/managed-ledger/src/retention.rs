@@ -45,15 +45,12 @@ pub(crate) fn decide(
     let mut bytes_left: u64 =
         bytes_open + sealed.iter().map(|ledger| ledger.size as u64).sum::<u64>();
     let mut trim = TrimDecision::default();
-    for ledger in sealed {
+    for (index, ledger) in sealed.iter().enumerate() {
         let is_consumed = Position::new(ledger.ledger, ledger.last_entry()) <= consumed;
         if !is_consumed {
             break;
         }
-        let age = Duration::from_millis(
-            now.0
-                .saturating_sub(u64::try_from(ledger.closed_at_ms).unwrap_or(0)),
-        );
+        let age = age_of_first(&sealed[index..], now);
         let expired = settings.retention_age.is_some_and(|keep| age > keep);
         bytes_left = bytes_left.saturating_sub(ledger.size as u64);
         let over_quota = settings
@@ -68,6 +65,16 @@ pub(crate) fn decide(
         trim.count += 1;
     }
     trim
+}
+
+/// A ledger that was sealed while a clock was ahead is at least as old as the next one with a past time.
+/// Otherwise it would keep all later ledgers until that future has come.
+fn age_of_first(ledgers: &[ListedLedger], now: WallTime) -> Duration {
+    let age_ms = |ledger: &ListedLedger| {
+        now.0
+            .checked_sub(u64::try_from(ledger.closed_at_ms).unwrap_or(0))
+    };
+    Duration::from_millis(ledgers.iter().find_map(age_ms).unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -49,8 +49,6 @@ pub struct Settings {
     pub skip_missing_entries: bool,
     /// The replication of new ledgers, from a `persistence` policy. `None`: the store's default.
     pub quorum: Option<Quorum>,
-    /// The ensemble size of the store's default.
-    pub default_ensemble_size: u32,
     /// What is added to each entry. It must not change while a log is open.
     pub entry_metadata: crate::EntryMetadata,
     /// Tiered storage.
@@ -86,7 +84,6 @@ impl Default for Settings {
             retry_pause: Duration::from_secs(1),
             skip_missing_entries: false,
             quorum: None,
-            default_ensemble_size: 1,
             entry_metadata: Default::default(),
             offload: Arc::default(),
             is_clustered: false,

@@ -1,7 +1,11 @@
 //! What is known about each bookie: registration, address, rack and recent failures.
+//!
+//! A bookie that hangs or is cut off fails a request only after the timeout. Long before, its silence
+//! makes it *unresponsive*. Such a bookie is avoided wherever there is an alternative, and no request
+//! fails for that alone. It is probed until it answers.
 
 use hulse_model::Backoff;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hulse_bookkeeper_wire::registration::{Address, Registration};
@@ -13,6 +17,9 @@ const BACKOFF: Backoff = Backoff::from_millis(1000, 30_000);
 
 /// How long reads prefer other replicas after a bookie was slow or failed.
 const SLOW_PERIOD: Duration = Duration::from_secs(60);
+
+/// The least time between two probes of an unresponsive bookie.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Identifies a bookie within one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,8 +38,16 @@ pub(crate) enum Mode {
 pub(crate) enum Health {
     Good,
     Quarantined,
+    Unresponsive,
     /// It has just failed and is not retried yet.
     BackingOff,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Silence {
+    /// It has answered a request since it was last seen to be silent.
+    has_answered: bool,
+    probe_at: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +58,9 @@ pub(crate) struct Bookie {
     /// Of the process that registered last.
     identity: Option<String>,
     mode: Mode,
+    has_cookie: bool,
+    /// Set while it is unresponsive.
+    silence: Option<Silence>,
     rack: Option<String>,
     groups: Vec<String>,
     last_error: String,
@@ -71,6 +89,28 @@ impl Bookie {
         self.mode
     }
 
+    /// Whether it belongs to the cluster, although it may be down.
+    pub(crate) fn is_member(&self) -> bool {
+        self.has_cookie || self.mode != Mode::Unregistered
+    }
+
+    pub(crate) fn is_unresponsive(&self) -> bool {
+        self.silence.is_some()
+    }
+
+    pub(crate) fn on_response(&mut self) {
+        if let Some(silence) = &mut self.silence {
+            silence.has_answered = true;
+        }
+    }
+
+    /// Notes that it is silent. Returns whether that is news.
+    pub(crate) fn on_silence(&mut self) -> bool {
+        let is_news = self.silence.is_none();
+        self.silence.get_or_insert_default().has_answered = false;
+        is_news
+    }
+
     pub(crate) fn groups(&self) -> &[String] {
         &self.groups
     }
@@ -84,16 +124,20 @@ impl Bookie {
     }
 
     pub(crate) fn health(&self, now: Instant) -> Health {
-        match (now < self.retry_at, self.is_quarantined(now)) {
-            (true, _) => Health::BackingOff,
-            (false, true) => Health::Quarantined,
-            (false, false) => Health::Good,
+        if now < self.retry_at {
+            Health::BackingOff
+        } else if self.is_unresponsive() {
+            Health::Unresponsive
+        } else if self.is_quarantined(now) {
+            Health::Quarantined
+        } else {
+            Health::Good
         }
     }
 
     /// Whether reads should try the other replicas first.
     pub(crate) fn is_slow(&self, now: Instant) -> bool {
-        self.mode == Mode::Unregistered || now < self.slow_until
+        self.mode == Mode::Unregistered || self.is_unresponsive() || now < self.slow_until
     }
 
     pub(crate) fn mark_slow(&mut self, now: Instant) {
@@ -109,6 +153,7 @@ impl Bookie {
             // Otherwise its next failure would keep it out of new ledgers for the longest backoff.
             self.failures = 0;
             self.retry_at = Instant::default();
+            self.silence = None;
         }
         self.address = address.or_else(|| Address::from_bookie_id(&self.id));
         self.identity = identity;
@@ -178,14 +223,40 @@ impl Bookies {
         (0..).map(BookieIndex).zip(&self.bookies)
     }
 
-    /// Replaces all modes and racks. A rack is given for a bookie's id or its address.
+    /// Whether an unresponsive bookie is registered, so that it must be probed.
+    pub(crate) fn need_probes(&self) -> bool {
+        let mut all = self.bookies.iter();
+        all.any(|bookie| bookie.is_unresponsive() && bookie.mode != Mode::Unregistered)
+    }
+
+    /// Ends the silence of the bookies that have answered. Returns the others that are due for a probe.
+    pub(crate) fn review_silences(&mut self, now: Instant) -> Vec<BookieIndex> {
+        let mut due = Vec::new();
+        for (index, bookie) in (0..).map(BookieIndex).zip(&mut self.bookies) {
+            let Some(silence) = &mut bookie.silence else {
+                continue;
+            };
+            if silence.has_answered {
+                tracing::info!("bookie {} answers again", bookie.id);
+                bookie.silence = None;
+            } else if bookie.mode != Mode::Unregistered && now >= silence.probe_at {
+                silence.probe_at = now.after(PROBE_INTERVAL);
+                due.push(index);
+            }
+        }
+        due
+    }
+
+    /// Replaces all modes, cookies and racks. A rack is given for a bookie's id or its address.
     pub(crate) fn update(
         &mut self,
         modes: &BTreeMap<BookieIndex, Mode>,
+        cookies: &BTreeSet<BookieIndex>,
         racks: &BTreeMap<String, Location>,
     ) {
         for (index, bookie) in (0..).map(BookieIndex).zip(&mut self.bookies) {
             bookie.mode = modes.get(&index).copied().unwrap_or_default();
+            bookie.has_cookie = cookies.contains(&index);
             let by_address = || racks.get(&bookie.address.as_ref()?.to_string());
             let location = racks.get(&bookie.id).or_else(by_address).cloned();
             let Location { rack, groups } = location.unwrap_or_default();

@@ -107,6 +107,12 @@ impl Client {
             }
             Input::Disconnected(id, reason) => self.connections.on_disconnected(ctx, id, reason),
             Input::Metadata(reply) => self.on_metadata(reply),
+            Input::Unresponsive(id) => {
+                let bookie = ctx.bookies.intern(&id);
+                if ctx.bookies[bookie].on_silence() {
+                    self.avoid_unresponsive();
+                }
+            }
             Input::Timeout => self.on_timer(),
         }
         while let Some(completion) = self.connections.next_completion() {
@@ -126,6 +132,7 @@ impl Client {
             || self.writers.need_timer()
             || self.discovery.needs_refresh()
             || self.restore.is_pending()
+            || self.ctx.bookies.need_probes()
     }
 
     /// Whether the metadata is known to be older than the ledgers.
@@ -141,7 +148,26 @@ impl Client {
         periods.fold(TIMER_PERIOD_MAX, |period, timeout| period.min(timeout / 4))
     }
 
+    /// Moves the appends and recoveries that wait for an unresponsive bookie to another.
+    fn avoid_unresponsive(&mut self) {
+        let (ctx, connections) = (&mut self.ctx, &mut self.connections);
+        self.writers
+            .for_each(|writer| writer.advance(ctx, connections));
+        let mut failed = Vec::new();
+        for (ledger, (recovery, _)) in &mut self.recoveries {
+            if let Err(error) = recovery.avoid_unresponsive(ctx, connections) {
+                failed.push((*ledger, error));
+            }
+        }
+        for (ledger, error) in failed {
+            self.finish_recovery(ledger, Err(error));
+        }
+    }
+
     fn on_timer(&mut self) {
+        if self.connections.watch_silences(&mut self.ctx) {
+            self.avoid_unresponsive();
+        }
         let (ctx, connections) = (&mut self.ctx, &mut self.connections);
         self.deadline = None;
         self.discovery.refresh(ctx);
@@ -151,7 +177,9 @@ impl Client {
         self.reads.speculate(ctx, connections);
         self.restore.write(ctx);
         for op_id in Vec::from_iter(self.creates.keys().copied()) {
-            self.with_create(op_id, |create, ctx, _, _| create.on_timer(ctx));
+            self.with_create(op_id, |create, ctx, connections, _| {
+                create.on_timer(ctx, connections)
+            });
         }
     }
 
@@ -352,7 +380,7 @@ impl Client {
         {
             None => return,
             Some(Created::Ledger(ledger)) => {
-                self.writers.insert(Arc::clone(&ledger), ctx.now.instant);
+                self.writers.insert(Arc::clone(&ledger), ctx);
                 Ok(ledger.id)
             }
             Some(Created::Failed(error)) => Err(error),

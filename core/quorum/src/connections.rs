@@ -23,6 +23,9 @@ use crate::context::Context;
 use crate::discovery::Discovery;
 use crate::{ConnectionId, Effect, append_cost};
 
+/// The ledger and entry of a read that only shows whether a bookie answers.
+const PROBE: (i64, i64) = (IDENTITY_LEDGER, 0);
+
 const NO_ADDRESS: &str = "it has not registered an address";
 
 /// A client has one connection to a bookie per channel. Large reads then do not delay adds, and a
@@ -88,11 +91,17 @@ struct Connection {
     reads: BTreeMap<(i64, i64), (Instant, Vec<OpId>)>,
     /// No request in flight is older.
     oldest: Instant,
+    /// When it last had a response, or was last idle.
+    silent_since: Instant,
 }
 
 impl Connection {
     fn is_idle(&self) -> bool {
         self.adds.is_empty() && self.reads.is_empty()
+    }
+
+    fn is_only_probing(&self) -> bool {
+        self.adds.is_empty() && self.reads.keys().all(|key| *key == PROBE)
     }
 
     fn verify(&self, ctx: &Context, identity: Option<&str>) -> Result<(), String> {
@@ -103,6 +112,7 @@ impl Connection {
 
     fn accept(&mut self, ctx: &mut Context, id: ConnectionId, identity: Option<String>) {
         self.peer = Peer::Verified(identity);
+        self.silent_since = ctx.now.instant;
         let held = std::mem::take(&mut self.held).into_iter();
         ctx.effects.extend(held.map(|it| Effect::Send(id, it)));
     }
@@ -244,8 +254,12 @@ impl Connections {
                 add_bytes: 0,
                 reads: BTreeMap::new(),
                 oldest: ctx.now.instant,
+                silent_since: ctx.now.instant,
             }
         });
+        if connection.is_idle() {
+            connection.silent_since = ctx.now.instant;
+        }
         (id, connection)
     }
 
@@ -286,6 +300,7 @@ impl Connections {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
+        connection.silent_since = ctx.now.instant;
         if !matches!(connection.peer, Peer::Verified(_)) {
             if let Response::Read { ledger, result, .. } = response
                 && ledger == IDENTITY_LEDGER
@@ -302,6 +317,7 @@ impl Connections {
         }
         let (channel, bookie, now) = (connection.channel, connection.bookie, ctx.now.instant);
         let state = &mut ctx.bookies[bookie];
+        state.on_response();
         let (ledger, entry, outcome) = match response {
             Response::Add {
                 ledger,
@@ -354,14 +370,14 @@ impl Connections {
         });
     }
 
-    /// Fails the requests in flight. The end of an idle connection is no failure.
+    /// Fails the requests in flight. The end of an idle connection, or of a probe, is no failure.
     pub(crate) fn on_disconnected(&mut self, ctx: &mut Context, id: ConnectionId, reason: String) {
         let Some(connection) = self.connections.remove(&id) else {
             return;
         };
         let (bookie, channel) = (connection.bookie, connection.channel);
         self.ids.remove(&(bookie, channel));
-        if !connection.is_idle() {
+        if !connection.is_only_probing() {
             ctx.bookies[bookie].on_failed(ctx.now.instant, &ctx.settings, reason);
         }
         let adds = connection.adds.into_keys();
@@ -378,6 +394,27 @@ impl Connections {
                 outcome,
             });
         }
+    }
+
+    /// Notes which bookies are silent, and probes them. Returns whether one has become unresponsive.
+    pub(crate) fn watch_silences(&mut self, ctx: &mut Context) -> bool {
+        let (now, mut has_news) = (ctx.now.instant, false);
+        for connection in self.connections.values() {
+            // While its identity is in doubt, it is the metadata store that keeps the requests waiting.
+            let is_waiting = !connection.is_idle() && !matches!(connection.peer, Peer::InDoubt(..));
+            let silence = now.since(connection.silent_since);
+            let bookie = &mut ctx.bookies[connection.bookie];
+            if is_waiting && silence >= ctx.settings.silence_max() && bookie.on_silence() {
+                let id = bookie.id().to_owned();
+                tracing::warn!("bookie {id} has not answered for {silence:.1?}, and is avoided");
+                ctx.effects.push(Effect::Unresponsive(id));
+                has_news = true;
+            }
+        }
+        for bookie in ctx.bookies.review_silences(now) {
+            self.send_read(ctx, bookie, PROBE, None, None);
+        }
+        has_news
     }
 
     /// Closes the connections on which a request has timed out.

@@ -218,10 +218,15 @@ impl Create {
         }
     }
 
-    pub(crate) fn on_timer(&mut self, ctx: &mut Context) -> Option<Created> {
+    pub(crate) fn on_timer(
+        &mut self,
+        ctx: &mut Context,
+        connections: &mut Connections,
+    ) -> Option<Created> {
         let Step::Checking(check) = &mut self.step else {
             return None;
         };
+        check.avoid_unresponsive(ctx, connections);
         let (ledger, verdict) = (check.ledger(), check.verdict(ctx)?);
         self.on_verdict(ctx, ledger, verdict)
     }

@@ -1,4 +1,4 @@
-//! Follows the bookies' registrations, their racks and the restore key in the metadata store.
+//! Follows the bookies' registrations, cookies and racks, and the restore key in the metadata store.
 //!
 //! A refresh reads the registrations that have changed, and then applies the result as a whole. If it
 //! fails, the last result stays in use. Every client hears of every bookie, so the registrations are
@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hulse_bookkeeper_wire::recovery_keys::restore_path;
+use hulse_bookkeeper_wire::recovery_keys::{cookies_path, restore_path};
 use hulse_model::metadata::MetadataReply;
 use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
 
@@ -25,6 +25,7 @@ pub(crate) struct Discovery {
     due: Option<BTreeSet<String>>,
     /// The existing registrations by path.
     registered: BTreeMap<String, (BookieIndex, Mode)>,
+    cookies: BTreeSet<BookieIndex>,
     racks: BTreeMap<String, Location>,
     /// The paths of the registrations that were read since their last change.
     known: BTreeSet<String>,
@@ -78,7 +79,9 @@ impl Discovery {
             None => self.known.clear(),
         }
         match (&mut self.due, path) {
-            (Some(due), Some(path)) if registration(ctx, path).is_some() => {
+            (Some(due), Some(path))
+                if registration(ctx, path).is_some() || cookie(ctx, path).is_some() =>
+            {
                 due.insert(path.to_owned());
             }
             _ => self.due = None,
@@ -101,7 +104,9 @@ impl Discovery {
             return due.into_iter().for_each(|path| self.read(ctx, path));
         }
         self.registered.clear();
-        self.replies_pending += 3;
+        self.cookies.clear();
+        self.replies_pending += 4;
+        ctx.children(Caller::Discovery, cookies_path(&ctx.settings.ledgers_root));
         ctx.children(
             Caller::Discovery,
             writable_bookies(&ctx.settings.ledgers_root),
@@ -142,6 +147,11 @@ impl Discovery {
             } if path == restore_path(&ctx.settings.ledgers_root) => {
                 self.is_restore_pending = found.is_some();
             }
+            MetadataReply::Got {
+                path,
+                result: Ok(found),
+                ..
+            } if cookie(ctx, &path).is_some() => self.on_cookie(ctx, &path, found.is_some()),
             MetadataReply::Got {
                 path,
                 result: Ok(Some((value, _))),
@@ -190,16 +200,30 @@ impl Discovery {
                     modes.insert(bookie, mode);
                 }
             }
-            ctx.bookies.update(&modes, &self.racks);
+            ctx.bookies.update(&modes, &self.cookies, &self.racks);
             self.refresh(ctx);
         }
     }
 
     fn on_listed(&mut self, ctx: &mut Context, parent: &str, names: &[String]) {
         for path in names.iter().map(|name| format!("{parent}/{name}")) {
+            self.on_cookie(ctx, &path, true);
             if self.on_found(ctx, &path).is_some() {
                 self.read(ctx, path);
             }
+        }
+    }
+
+    /// Does nothing unless the key is a cookie.
+    fn on_cookie(&mut self, ctx: &mut Context, path: &str, exists: bool) {
+        let Some(id) = cookie(ctx, path) else {
+            return;
+        };
+        let bookie = ctx.bookies.intern(id);
+        if exists {
+            self.cookies.insert(bookie);
+        } else {
+            self.cookies.remove(&bookie);
         }
     }
 
@@ -219,6 +243,12 @@ impl Discovery {
             ctx.get(Caller::Discovery, path);
         }
     }
+}
+
+/// The bookie whose cookie a path is.
+fn cookie<'a>(ctx: &Context, path: &'a str) -> Option<&'a str> {
+    let (parent, id) = path.rsplit_once('/')?;
+    (parent == cookies_path(&ctx.settings.ledgers_root)).then_some(id)
 }
 
 /// The bookie that a path registers, and in which mode.

@@ -52,8 +52,9 @@ impl IdCheck {
     ) -> IdCheck {
         let now = ctx.now.instant;
         let asked = ctx.bookies.iter().filter(|(index, bookie)| {
-            let is_unaware = bookie.identity().is_none() && bookie.mode() != Mode::Unregistered;
-            ensemble.contains(index) || is_unaware && !bookie.is_slow(now)
+            let is_unaware = bookie.identity().is_none();
+            let is_asked = ensemble.contains(index) || is_unaware && !bookie.is_slow(now);
+            is_asked && bookie.mode() != Mode::Unregistered
         });
         let waiting: Vec<BookieIndex> = asked.map(|(index, _)| index).collect();
         for bookie in &waiting {
@@ -97,6 +98,15 @@ impl IdCheck {
             }
         }
         self.verdict(ctx)
+    }
+
+    /// Replaces the members that have not answered and are unresponsive, if there are others.
+    pub(crate) fn avoid_unresponsive(&mut self, ctx: &mut Context, connections: &mut Connections) {
+        for bookie in self.waiting.clone() {
+            if ctx.bookies[bookie].is_unresponsive() {
+                self.replace(ctx, connections, bookie);
+            }
+        }
     }
 
     fn replace(&mut self, ctx: &mut Context, connections: &mut Connections, failed: BookieIndex) {

@@ -21,6 +21,8 @@ pub enum Input {
     /// A reply from the metadata store, a session event, or a change under one of
     /// [`Settings::watched_prefixes`](crate::Settings::watched_prefixes).
     Metadata(MetadataReply),
+    /// Another client of this process has had an [`Effect::Unresponsive`].
+    Unresponsive(String),
     /// [`Client::deadline`](crate::Client::deadline) has passed.
     Timeout,
 }
@@ -38,6 +40,8 @@ pub enum Effect {
     Disconnect(ConnectionId),
     /// Submits a request to the metadata store, which must reply.
     Metadata(MetadataRequest),
+    /// The bookie with this id has stopped answering. The process's other clients should hear of it.
+    Unresponsive(String),
 }
 
 /// What an append with a body of this size counts towards the memory limits.

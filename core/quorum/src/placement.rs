@@ -3,13 +3,17 @@
 //!
 //! More racks than the minimum are used where they exist: a rack with an ack quorum of a ledger's
 //! copies takes confirmed entries with it, and keeps the ledger from being recovered.
+//!
+//! If too few are writable, *absent* bookies, which are down or read-only, fill as many positions as the
+//! ack quorum can do without. That is the state of any ledger whose bookie has failed without a spare, so
+//! the metadata is ordinary, and auto-recovery gives the bookie its entries when it returns.
 
 use std::collections::BTreeSet;
 
 use hulse_model::ledger::Quorum;
 
 use crate::Affinity;
-use crate::bookies::{BookieIndex, Bookies, Health, Mode};
+use crate::bookies::{Bookie, BookieIndex, Bookies, Health, Mode};
 use crate::context::Context;
 use crate::schedule::{Positions, write_sets};
 
@@ -23,9 +27,14 @@ pub(crate) fn new_ensemble(
     affinity: &Affinity,
 ) -> Result<Vec<BookieIndex>, String> {
     let size = quorum.ensemble as usize;
-    let candidates = candidates(ctx, affinity);
+    let mut candidates = candidates(ctx, affinity);
     let (available, racks) = (candidates.len(), racks_needed(ctx, quorum));
+    let absent_max = (quorum.write - quorum.ack) as usize;
     if available < size {
+        let absent = absent_bookies(ctx, affinity, &candidates);
+        candidates.extend(absent.into_iter().take(absent_max.min(size - available)));
+    }
+    if candidates.len() < size {
         let kind = match enforces_racks(ctx) {
             true => "writable bookies with a rack",
             false => "writable bookies",
@@ -37,8 +46,9 @@ pub(crate) fn new_ensemble(
             ),
             false => String::new(),
         };
+        let needed = size - (candidates.len() - available);
         return Err(format!(
-            "not enough bookies{groups}: ensemble size {size} needs {size} {kind}, found {available}"
+            "not enough bookies{groups}: ensemble size {size} needs {needed} {kind}, found {available}"
         ));
     }
     let mut ensemble = Vec::new();
@@ -49,7 +59,9 @@ pub(crate) fn new_ensemble(
         }
         ensemble = slots.iter().flatten().copied().collect();
         let spans_racks = |set: Positions| {
-            count_racks(&ctx.bookies, set.iter().filter_map(|at| slots[at])) >= racks
+            let members = set.iter().filter_map(|at| slots[at]);
+            let writable = members.filter(|member| ctx.bookies[*member].mode() == Mode::Writable);
+            count_racks(&ctx.bookies, writable) >= racks
         };
         if ensemble.len() == size && write_sets(quorum).all(spans_racks) {
             return Ok(ensemble);
@@ -76,7 +88,7 @@ pub(crate) fn replacement(
     position: usize,
 ) -> Option<BookieIndex> {
     let mut candidates = candidates(ctx, affinity);
-    candidates.retain(|bookie| ctx.bookies[*bookie].health(ctx.now.instant) < Health::BackingOff);
+    candidates.retain(|bookie| ctx.bookies[*bookie].health(ctx.now.instant) < Health::Unresponsive);
     let slots: Vec<_> = ensemble.iter().copied().map(Some).collect();
     choose(ctx, quorum, affinity, &slots, position, &candidates)
 }
@@ -125,12 +137,37 @@ pub(crate) fn improvement(
 }
 
 fn candidates(ctx: &Context, affinity: &Affinity) -> Vec<BookieIndex> {
-    let usable = ctx.bookies.iter().filter(|(_, bookie)| {
-        bookie.mode() == Mode::Writable
-            && (bookie.rack().is_some() || !enforces_racks(ctx))
-            && affinity.rank(bookie.groups()).is_some()
+    let all = ctx.bookies.iter();
+    let usable = all.filter(|(_, bookie)| {
+        bookie.mode() == Mode::Writable && is_eligible(ctx, affinity, bookie)
     });
     usable.map(|(index, _)| index).collect()
+}
+
+/// The bookies that may take their entries later, best first: down rather than read-only, which is also
+/// the state of a bookie that is being decommissioned, and then in a rack that `writable` lack.
+fn absent_bookies(
+    ctx: &Context,
+    affinity: &Affinity,
+    writable: &[BookieIndex],
+) -> Vec<BookieIndex> {
+    let mut ranked = Vec::new();
+    for (index, bookie) in ctx.bookies.iter() {
+        if bookie.is_member()
+            && bookie.mode() != Mode::Writable
+            && is_eligible(ctx, affinity, bookie)
+        {
+            let shares_rack =
+                (writable.iter()).any(|other| ctx.bookies[*other].rack() == bookie.rack());
+            ranked.push((bookie.mode() == Mode::ReadOnly, shares_rack, index));
+        }
+    }
+    ranked.sort_unstable();
+    ranked.into_iter().map(|(.., index)| index).collect()
+}
+
+fn is_eligible(ctx: &Context, affinity: &Affinity, bookie: &Bookie) -> bool {
+    (bookie.rack().is_some() || !enforces_racks(ctx)) && affinity.rank(bookie.groups()).is_some()
 }
 
 fn enforces_racks(ctx: &Context) -> bool {

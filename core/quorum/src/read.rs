@@ -1,5 +1,5 @@
 //! Reads a range of entries, many at a time. Each entry is asked of one replica, and of the next
-//! after an error, a damaged copy or the speculative read timeout.
+//! after an error, a damaged copy, the speculative read timeout, or once that replica is unresponsive.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -142,18 +142,24 @@ impl Read {
         Status::Reading
     }
 
-    /// Asks another replica for each entry that has waited for the speculative read timeout.
+    /// Asks another replica for each entry that has waited for the speculative read timeout, or waits
+    /// only for unresponsive bookies.
     pub(crate) fn speculate(&mut self, ctx: &mut Context, connections: &mut Connections) {
         let Some(Source { ledger, .. }) = &self.source else {
             return;
         };
         let (now, timeout) = (ctx.now.instant, ctx.settings.speculative_read_timeout);
         for (entry, slot) in (self.next_entry()..=i64::MAX).zip(&mut self.slots) {
-            if slot.body.is_some() || now.since(slot.asked_at) < timeout {
+            let ensemble = &ledger.fragment_of(entry).ensemble;
+            let awaited = slot.asked.without(slot.answered);
+            let is_late = !timeout.is_zero() && now.since(slot.asked_at) >= timeout;
+            let is_hopeless =
+                (awaited.iter()).all(|at| ctx.bookies[ensemble[at]].is_unresponsive());
+            if slot.body.is_some() || !(is_late || is_hopeless) {
                 continue;
             }
-            for position in slot.asked.without(slot.answered).iter() {
-                ctx.bookies[ledger.fragment_of(entry).ensemble[position]].mark_slow(now);
+            for position in awaited.iter() {
+                ctx.bookies[ensemble[position]].mark_slow(now);
             }
             if slot.ask_next(ctx, connections, ledger, entry, self.op_id) {
                 ctx.stats.speculative_reads += 1;

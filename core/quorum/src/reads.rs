@@ -156,10 +156,8 @@ impl Reads {
     }
 
     pub(crate) fn speculate(&mut self, ctx: &mut Context, connections: &mut Connections) {
-        if !ctx.settings.speculative_read_timeout.is_zero() {
-            for operation in self.operations.values_mut() {
-                operation.read.speculate(ctx, connections);
-            }
+        for operation in self.operations.values_mut() {
+            operation.read.speculate(ctx, connections);
         }
     }
 

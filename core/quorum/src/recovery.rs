@@ -102,6 +102,19 @@ impl Recovery {
         Ok(None)
     }
 
+    /// Call when a bookie has become unresponsive.
+    pub(crate) fn avoid_unresponsive(
+        &mut self,
+        ctx: &mut Context,
+        connections: &mut Connections,
+    ) -> Result<(), LedgerError> {
+        self.phase = match std::mem::replace(&mut self.phase, Phase::Loading) {
+            Phase::Copying(tail) => tail.advance(ctx, connections)?,
+            phase => phase,
+        };
+        Ok(())
+    }
+
     pub(crate) fn on_completion(
         &mut self,
         ctx: &mut Context,

@@ -11,7 +11,7 @@
 //! recovered while the ledger was idle gets another try if its replacement would put the copies on fewer racks.
 //!
 //! A working bookie is replaced in the same way if that puts the copies on more racks, such as after a
-//! rack has returned.
+//! rack has returned. So is an unresponsive bookie, without waiting for its timeout.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -22,7 +22,7 @@ use hulse_model::ledger::{LedgerError, Quorum};
 use hulse_model::{Backoff, Instant};
 
 use crate::Affinity;
-use crate::bookies::{BookieIndex, Health, Mode};
+use crate::bookies::{BookieIndex, Bookies, Health, Mode};
 use crate::connections::{Channel, Connections};
 use crate::context::Context;
 use crate::ledger::{Fragment, Ledger};
@@ -65,6 +65,9 @@ pub(crate) struct Replication {
     /// The replaced positions of a fragment that is not in the metadata yet.
     uncommitted: Positions,
     repair_at: Instant,
+    /// No unresponsive bookie is replaced before this. If all are slow, each replacement would start an
+    /// entry's wait again.
+    avoid_at: Instant,
     spread_at: Instant,
     spread_attempts: u32,
 }
@@ -85,8 +88,18 @@ impl Replication {
             on_trial: Positions::default(),
             uncommitted: Positions::default(),
             repair_at: Instant::default(),
+            avoid_at: Instant::default(),
             spread_at: Instant::default(),
             spread_attempts: 0,
+        }
+    }
+
+    /// Sends nothing to the bookies that are not writable, until they are.
+    pub(crate) fn skip_absent(&mut self, bookies: &Bookies) {
+        for (position, bookie) in self.fragment.ensemble.iter().enumerate() {
+            if bookies[*bookie].mode() != Mode::Writable {
+                self.failed.insert(position);
+            }
         }
     }
 
@@ -206,6 +219,7 @@ impl Replication {
         ctx: &mut Context,
         connections: &mut Connections,
     ) -> Result<(), LedgerError> {
+        self.avoid_unresponsive(ctx, connections);
         if self.failed.is_empty() && self.uncommitted.is_empty() {
             return Ok(());
         }
@@ -236,6 +250,34 @@ impl Replication {
             )));
         }
         Ok(())
+    }
+
+    /// Replaces the unresponsive bookies for which there is a spare. A spare that puts the copies on fewer
+    /// racks is taken only if the entries would otherwise wait.
+    fn avoid_unresponsive(&mut self, ctx: &mut Context, connections: &mut Connections) {
+        let now = ctx.now.instant;
+        if self.pending.is_empty() || !self.uncommitted.is_empty() || now < self.avoid_at {
+            return;
+        }
+        let mut unresponsive = Positions::default();
+        for (position, bookie) in self.fragment.ensemble.iter().enumerate() {
+            if ctx.bookies[*bookie].is_unresponsive() && !self.failed.contains(position) {
+                unresponsive.insert(position);
+            }
+        }
+        let quorum = self.quorum;
+        let must_wait = quorum.write < quorum.ack + self.failed.len() + unresponsive.len();
+        for position in unresponsive.iter() {
+            let ensemble = &self.fragment.ensemble;
+            let spare = placement::replacement(ctx, quorum, &self.affinity, ensemble, position);
+            if let Some(spare) = spare
+                && (must_wait || !placement::spreads_worse(ctx, quorum, ensemble, position, spare))
+            {
+                self.avoid_at = now.after(ctx.settings.request_timeout);
+                self.replace(position, spare);
+                self.resend(ctx, connections, position);
+            }
+        }
     }
 
     /// Whether it is time for [`Self::spread`], and that would move a copy.
@@ -292,8 +334,10 @@ impl Replication {
         let is_writable = member.mode() == Mode::Writable;
         let health = member.health(ctx.now.instant);
         if let Some(bookie) = replacement {
+            // The answer to a probe may be on its way.
+            let has_no_recent_failure = matches!(health, Health::Good | Health::Unresponsive);
             let may_have_recovered =
-                is_writable && health == Health::Good && !self.on_trial.contains(position);
+                is_writable && has_no_recent_failure && !self.on_trial.contains(position);
             if may_have_recovered
                 && placement::spreads_worse(ctx, self.quorum, ensemble, position, bookie)
             {
@@ -302,6 +346,9 @@ impl Replication {
                 self.replace(position, bookie);
             }
         } else if !is_writable || health == Health::BackingOff {
+            return;
+        } else if health == Health::Unresponsive && !self.is_stuck() {
+            // A probe finds out when it is back.
             return;
         }
         self.failed.remove(position);

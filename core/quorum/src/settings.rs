@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use hulse_bookkeeper_wire::DigestType;
-use hulse_bookkeeper_wire::recovery_keys::restore_path;
+use hulse_bookkeeper_wire::recovery_keys::{cookies_path, restore_path};
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers;
 
 use crate::schedule::check_quorum;
+
+/// A bookie that leaves requests without any answer for this long is avoided.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The configuration of a BookKeeper client. The defaults are Pulsar's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +26,8 @@ pub struct Settings {
     pub password: Vec<u8>,
     /// `bookkeeperClientTimeoutInSeconds`: how long a bookie may take to respond.
     pub request_timeout: Duration,
-    /// `bookkeeperClientSpeculativeReadTimeoutInMillis`. Zero turns speculative reads off.
+    /// `bookkeeperClientSpeculativeReadTimeoutInMillis`. With zero, a read goes to another bookie only if
+    /// the first is unresponsive.
     pub speculative_read_timeout: Duration,
     /// `bookkeeperClientRackawarePolicyEnabled`.
     pub rack_aware: bool,
@@ -98,11 +102,21 @@ impl Settings {
         Ok(())
     }
 
+    /// How long a bookie may answer nothing before it counts as unresponsive.
+    pub(crate) fn silence_max(&self) -> Duration {
+        SILENCE_MAX.min(self.request_timeout / 2)
+    }
+
     /// The metadata prefixes whose changes the client must be told about.
     #[must_use]
-    pub fn watched_prefixes(&self) -> [String; 3] {
+    pub fn watched_prefixes(&self) -> [String; 4] {
         let root = &self.ledgers_root;
         let racks = ledgers::RACKS.to_owned();
-        [ledgers::writable_bookies(root), racks, restore_path(root)]
+        [
+            ledgers::writable_bookies(root),
+            cookies_path(root),
+            racks,
+            restore_path(root),
+        ]
     }
 }

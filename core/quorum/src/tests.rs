@@ -1,5 +1,6 @@
 //! Tests of the whole client against model bookies and a model metadata store.
 
+mod absence;
 mod cluster;
 mod creation;
 mod discovery;

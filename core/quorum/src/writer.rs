@@ -58,16 +58,18 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) fn new(stored: Arc<Ledger>, now: Instant) -> Writer {
+    pub(crate) fn new(stored: Arc<Ledger>, ctx: &Context) -> Writer {
+        let mut replication = Replication::new(&stored, Channel::Write, -1);
+        replication.skip_absent(&ctx.bookies);
         Writer {
-            replication: Replication::new(&stored, Channel::Write, -1),
+            replication,
             stored,
             state: State::Open,
             update: None,
             is_update_delayed: false,
             is_probing: false,
             length: 0,
-            used_at: now,
+            used_at: ctx.now.instant,
         }
     }
 
@@ -225,7 +227,8 @@ impl Writer {
         self.state = State::Failed(error);
     }
 
-    fn advance(&mut self, ctx: &mut Context, connections: &mut Connections) {
+    /// Confirms what it can, and replaces the bookies that it should.
+    pub(crate) fn advance(&mut self, ctx: &mut Context, connections: &mut Connections) {
         while let Some(pending) = self.replication.pop_confirmed() {
             let EntryHeader {
                 ledger,

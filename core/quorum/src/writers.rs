@@ -7,6 +7,7 @@ use std::time::Duration;
 use hulse_model::Instant;
 use hulse_model::ledger::LedgerError;
 
+use crate::context::Context;
 use crate::ledger::Ledger;
 use crate::writer::Writer;
 
@@ -27,9 +28,9 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
-    pub(crate) fn insert(&mut self, ledger: Arc<Ledger>, now: Instant) {
+    pub(crate) fn insert(&mut self, ledger: Arc<Ledger>, ctx: &Context) {
         self.writers
-            .insert(ledger.id, Box::new(Writer::new(ledger, now)));
+            .insert(ledger.id, Box::new(Writer::new(ledger, ctx)));
     }
 
     pub(crate) fn get(&self, ledger: i64) -> Option<&Writer> {

@@ -17,6 +17,7 @@ use tokio::time::Sleep;
 
 use crate::inbox::{Inbox, Message, lock};
 use crate::socket::Socket;
+use crate::store::Drivers;
 use crate::system::{Clock, HashRng};
 
 /// Further reads wait, since each may buffer megabytes.
@@ -58,6 +59,8 @@ pub(crate) fn cost_of_appends(requests: &[LedgerRequest]) -> usize {
 
 pub(crate) struct Driver {
     shared: Arc<Shared>,
+    /// All drivers of the store, with this one.
+    drivers: Arc<Drivers>,
     metadata: Arc<dyn MetadataStore>,
     sink: Arc<dyn ReplySink>,
     clock: Clock,
@@ -79,6 +82,7 @@ pub(crate) struct Driver {
 impl Driver {
     pub(crate) fn new(
         shared: Arc<Shared>,
+        drivers: Arc<Drivers>,
         metadata: Arc<dyn MetadataStore>,
         sink: Arc<dyn ReplySink>,
         clock: Clock,
@@ -88,6 +92,7 @@ impl Driver {
         Driver {
             tls,
             shared,
+            drivers,
             metadata,
             sink,
             clock,
@@ -126,6 +131,9 @@ impl Driver {
                     for reply in replies {
                         client.handle(now, Input::Metadata(reply), &mut self.effects);
                     }
+                }
+                Message::Unresponsive(id) => {
+                    client.handle(now, Input::Unresponsive(id), &mut self.effects)
                 }
                 Message::Ping(ping) => ping.answer(),
                 Message::ReadCapacity => (self.read_bytes, self.is_checking_capacity) = (0, false),
@@ -230,6 +238,13 @@ impl Driver {
                 }
                 Effect::Disconnect(id) => _ = self.sockets.remove(&id),
                 Effect::Metadata(request) => self.metadata_requests.push(request),
+                Effect::Unresponsive(id) => {
+                    for other in self.drivers.all() {
+                        if !Arc::ptr_eq(&other, &self.shared) {
+                            other.inbox.push(Message::Unresponsive(id.clone()));
+                        }
+                    }
+                }
             }
         }
     }

@@ -10,6 +10,8 @@ pub(crate) enum Message {
     Requests(Vec<LedgerRequest>),
     Metadata(Vec<MetadataReply>),
     Ping(Ping),
+    /// A driver has found the bookie with this id unresponsive.
+    Unresponsive(String),
     /// The shard has room for more read results.
     ReadCapacity,
     Stop,

@@ -102,10 +102,10 @@ pub async fn check_layout(metadata: &dyn MetadataStore, root: &str) -> Result<()
 
 /// The drivers of a store's clients.
 #[derive(Default)]
-struct Drivers(Mutex<Vec<Weak<Shared>>>);
+pub(crate) struct Drivers(Mutex<Vec<Weak<Shared>>>);
 
 impl Drivers {
-    fn all(&self) -> Vec<Arc<Shared>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Shared>> {
         lock(&self.0).iter().filter_map(Weak::upgrade).collect()
     }
 
@@ -147,6 +147,7 @@ impl LedgerStore for Store {
         let metadata = Arc::clone(&self.metadata);
         let driver = Driver::new(
             Arc::clone(&shared),
+            Arc::clone(&self.drivers),
             metadata,
             sink,
             self.clock,

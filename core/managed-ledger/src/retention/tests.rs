@@ -130,3 +130,24 @@ fn a_clock_jump_shifts_retention_only_by_its_size() {
     assert_eq!(trim.count, 0);
     assert_eq!(trim.recheck_after, Some(keep + Duration::from_millis(1)));
 }
+
+#[test]
+fn a_ledger_from_the_future_is_as_old_as_the_next() {
+    let closed_at = |ledger, closed_at_ms| {
+        let mut listed = ListedLedger::open(ledger);
+        (listed.entries, listed.closed_at_ms) = (1, closed_at_ms);
+        listed
+    };
+    let ledgers = [
+        closed_at(1, 999_000),
+        closed_at(2, 1000),
+        closed_at(3, 999_000),
+    ];
+    let settings = Settings {
+        retention_age: Some(Duration::from_secs(5)),
+        retention_bytes: None,
+        ..Settings::default()
+    };
+    let expired = |now| super::expired_count(&ledgers, None, &settings, WallTime(now));
+    assert_eq!([5000, 7000].map(expired), [0, 2]);
+}

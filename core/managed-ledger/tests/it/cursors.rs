@@ -502,17 +502,16 @@ fn a_cursor_ledger_is_not_sealed_under_a_slow_record_or_with_a_large_state() {
 }
 
 #[test]
-fn an_inactive_log_of_a_cluster_stays_open_until_a_whole_ensemble_answers() {
+fn an_inactive_log_of_a_cluster_stays_open_until_a_new_ledger_is_possible() {
     let (mut fixture, owner) = with_cursor(Settings {
         inactive_timeout: Some(Duration::from_secs(1)),
         is_clustered: true,
-        default_ensemble_size: 3,
         ..Settings::default()
     });
     save(&mut fixture, owner, 2, delta("a"));
     fixture.settle();
-    for (bookies, open) in [(0, 1), (2, 1), (3, 0)] {
-        fixture.storage.answering_bookies = Some(bookies);
+    for (is_uncreatable, open) in [(true, 1), (false, 0)] {
+        fixture.storage.uncreatable = is_uncreatable;
         idle(&mut fixture, owner, 1000);
         let closed = fixture.owners[&owner].details().closed_cursor_ledgers.len();
         assert_eq!((open_ledgers(&fixture), closed), (open, 1 - open));

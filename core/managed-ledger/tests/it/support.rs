@@ -79,8 +79,6 @@ pub struct Storage {
     pub write_timeouts: VecDeque<bool>,
     /// Makes all ledger creations fail.
     pub uncreatable: bool,
-    /// Makes the creations fail that name a larger ack quorum.
-    pub answering_bookies: Option<u32>,
     /// Makes all appends fail.
     pub unwritable: bool,
     /// Makes all ledger deletes fail.
@@ -146,13 +144,6 @@ impl Storage {
             return Some((owner, error_reply(&call, Fault::Io("not now"))));
         }
         if let (Call::Ledger(LedgerRequest::Create { .. }), true) = (&call, self.uncreatable) {
-            return Some((owner, error_reply(&call, Fault::Io("not enough bookies"))));
-        }
-        if let Call::Ledger(LedgerRequest::Create { quorum, .. }) = &call
-            && quorum
-                .zip(self.answering_bookies)
-                .is_some_and(|(it, count)| it.ack > count)
-        {
             return Some((owner, error_reply(&call, Fault::Io("not enough bookies"))));
         }
         if let (Call::Ledger(LedgerRequest::Append { .. }), true) = (&call, self.unwritable) {

@@ -285,6 +285,12 @@ impl Cluster {
                             .push_back(Message::Bookie((client, id), *bookie, request));
                     }
                 }
+                Effect::Unresponsive(id) => {
+                    for other in (0..self.clients.len()).filter(|other| *other != client) {
+                        let news = Input::Unresponsive(id.clone());
+                        self.messages.push_back(Message::Client(other, news));
+                    }
+                }
                 Effect::Metadata(request) => {
                     self.messages.push_back(Message::Metadata(client, request))
                 }

@@ -125,7 +125,8 @@ fn an_entry_is_corrupt_only_if_every_copy_is() {
 
 #[test]
 fn a_slow_replica_costs_the_speculative_timeout_once() {
-    for (speculative_read_timeout, seconds) in [(SECOND, 1), (Duration::ZERO, 30)] {
+    // Without the setting, it costs the silence that makes a bookie unresponsive.
+    for (speculative_read_timeout, seconds) in [(SECOND, 1), (Duration::ZERO, 2)] {
         let mut cluster = Cluster::with(
             2,
             Settings {
@@ -141,7 +142,7 @@ fn a_slow_replica_costs_the_speculative_timeout_once() {
             assert_eq!(cluster.read(0, ledger, 0..200), Ok(entries(0..200)));
         }
         assert_eq!(cluster.now.instant.since(start), seconds * SECOND);
-        assert_eq!(cluster.stats().speculative_reads > 0, seconds == 1);
+        assert!(cluster.stats().speculative_reads > 0);
     }
 }
 
