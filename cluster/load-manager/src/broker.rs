@@ -126,6 +126,10 @@ impl Broker {
         self.topics.try_into().unwrap_or(0)
     }
 
+    pub(crate) fn bundles(&self) -> i64 {
+        self.namespaces.values().sum()
+    }
+
     pub(crate) fn bundles_of(&self, namespace: &NamespaceName) -> i64 {
         self.namespaces.get(namespace).copied().unwrap_or(0)
     }

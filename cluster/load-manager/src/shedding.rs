@@ -3,7 +3,8 @@
 //! Each isolation policy's brokers are a pool, and the shared brokers are one more. Four rules keep
 //! bundles from moving back and forth: a pool must be unbalanced for several rounds; it is then
 //! balanced to half of the threshold; a move must clearly narrow the gap between its two brokers;
-//! and a moved bundle stays for a grace period.
+//! and a moved bundle stays for a grace period. A small gap is worth a move only if that also evens out the
+//! numbers of bundles, as for a broker that has returned.
 
 use crate::LoadManager;
 use crate::load::Load;
@@ -139,7 +140,9 @@ impl LoadManager {
         let settings = &self.settings;
         let gap = from.cost_per_core() - to.cost_per_core();
         let equalizing = gap / (1.0 / from.cores() + 1.0 / to.cores());
-        if 2.0 * equalizing < settings.shedding_load_min {
+        let evens_out_bundles = from.bundles() > to.bundles() + 1;
+        let is_small_gap = 2.0 * equalizing < settings.shedding_load_min;
+        if is_small_gap && !evens_out_bundles {
             return None;
         }
         let is_movable = |(bundle, load): &(&Bundle, &Load)| {
@@ -153,7 +156,8 @@ impl LoadManager {
         };
         let mut movable: Vec<_> = from.settled_bundles().filter(is_movable).collect();
         // Moving the idle neighbours of one hot bundle gains nothing.
-        if 2.0 * movable.iter().map(|it| it.1.cost).sum::<f64>() < settings.shedding_load_min {
+        let movable_cost: f64 = movable.iter().map(|(_, load)| load.cost).sum();
+        if 2.0 * movable_cost < settings.shedding_load_min && !is_small_gap {
             return None;
         }
         let excess = from.cost() - mean * from.cores();

@@ -52,9 +52,21 @@ fn shedding_starts_at_the_threshold_and_stops_at_half_of_it() {
 
 #[test]
 fn moves_that_gain_little_are_not_made() {
-    for rates in [&[500][..], &[500, 0, 0, 1], &[2, 2, 2, 2]] {
+    for rates in [&[500][..], &[500, 0, 0, 1]] {
         assert_eq!(shed(&mut skewed(Settings::default(), rates), 0), []);
     }
+    let mut manager = skewed(Settings::default(), &[2, 2, 2, 2]);
+    manager.update_broker(at(0), "b:1", &report(&bundles("m", &[0, 0, 0])));
+    assert_eq!(shed(&mut manager, 0), []);
+}
+
+#[test]
+fn a_returning_broker_gets_its_share_without_traffic() {
+    let mut manager = skewed(Settings::default(), &[0; 24]);
+    manager.update_broker(at(0), "c:1", &report(&bundles("m", &[0; 24])));
+    let moves = shed(&mut manager, 0);
+    assert_eq!(moves.len(), 16);
+    assert!(moves.iter().all(|moved| moved.to == "b:1"));
 }
 
 #[test]
