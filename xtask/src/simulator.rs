@@ -12,7 +12,7 @@ pub const PROGRAM: &str = "hulse-simulator";
 const CUTS_PER_SEED: u64 = 10;
 
 /// Pinned faults that the long search must find by itself. A fix removes its pin from here too.
-const PINS: [&str; 2] = ["RepairWithinOneRack", "RestoreLeavesFewerCopies"];
+const PINS: [&str; 1] = ["RestoreLeavesFewerCopies"];
 
 /// Options of `cargo xtask sim`.
 #[derive(clap::Args)]

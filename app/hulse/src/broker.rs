@@ -48,9 +48,10 @@ pub fn run(arguments: &BrokerArguments) -> ExitCode {
 }
 
 async fn start(
-    settings: BrokerSettings,
+    mut settings: BrokerSettings,
     stores: StoreSettings,
 ) -> Result<Broker, Box<dyn Error + Send + Sync>> {
+    MetadataStores::add_certificates(&stores, &mut settings.tls.storage_certificates)?;
     let sessions = MetadataStores::wait_for(&stores).await?;
     let bookies = (stores.bookkeeper, stores.bookie_tls.settings());
     hulse_cluster::broker::start(settings, sessions, bookies, hulse_admin::start).await

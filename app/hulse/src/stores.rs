@@ -6,8 +6,10 @@ use hulse_metadata_store::MetadataStore;
 use hulse_model::paths::ledgers::RACKS;
 use hulse_model::paths::{CLUSTER_MARKER, LOCAL_POLICIES};
 use hulse_remote_metadata::{
-    ConnectError, Options, RemoteStore, check, connect_with_configuration_store,
+    ConnectError, Options, RemoteStore, ServerState, check, connect_with_configuration_store,
+    server_states,
 };
+use hulse_util::tls::CertificateFiles;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +42,30 @@ impl MetadataStores {
                 result => return result,
             }
         }
+    }
+
+    /// Tries each server of Pulsar's store, and of BookKeeper's if that is another one.
+    pub async fn server_states(
+        settings: &StoreSettings,
+    ) -> Result<Vec<Vec<ServerState>>, ConnectError> {
+        let (options, _) = read_options(settings)?;
+        let mut stores = Vec::new();
+        for url in std::iter::once(&settings.metadata_url).chain(&settings.bookkeeper_url) {
+            stores.push(server_states(url, &options).await?);
+        }
+        Ok(stores)
+    }
+
+    /// Adds the certificates that the connections use.
+    pub fn add_certificates(
+        settings: &StoreSettings,
+        files: &mut CertificateFiles,
+    ) -> Result<(), ConnectError> {
+        let (options, _) = read_options(settings)?;
+        for tls in options.tls.iter().chain(&options.configuration_tls) {
+            files.add_client(&tls.settings);
+        }
+        Ok(())
     }
 
     /// Checks the URLs and files of every store, without connecting.

@@ -135,6 +135,15 @@ impl Credentials {
         }
     }
 
+    /// The token, if it is given or in a file. Others are obtained anew before they expire.
+    #[doc(hidden)]
+    pub async fn configured_token(&self) -> Option<Secret> {
+        match self.0.as_deref()? {
+            source @ (Source::Token(_) | Source::TokenFile(_)) => source.current().await.ok(),
+            _ => None,
+        }
+    }
+
     /// The current data for CONNECT or AUTH_RESPONSE; `None` without credentials.
     pub async fn auth_data(&self) -> Result<Option<Bytes>, CredentialsError> {
         let Some(source) = &self.0 else {

@@ -3,6 +3,7 @@
 
 #[cfg(feature = "credentials")]
 pub mod credentials;
+pub mod expiry;
 #[cfg(feature = "http")]
 pub mod http;
 pub mod text_file;

@@ -8,6 +8,7 @@ mod certificate;
 mod chain;
 mod client;
 mod error;
+mod expiry;
 mod files;
 #[cfg(feature = "aws-lc-rs")]
 mod pss;
@@ -26,6 +27,7 @@ mod trust;
 pub use certificate::PeerCertificate;
 pub use client::{ClientSettings, Connector};
 pub use error::Error;
+pub use expiry::CertificateFiles;
 pub use files::{key_store_conversion, read_pem, require_plain_pem};
 pub use rustls;
 pub use server::{Acceptor, ServerSettings};

@@ -1,4 +1,5 @@
-//! The auditor: marks the ledgers that name a lost bookie, and those whose entries are missing.
+//! The auditor: marks the ledgers that name a lost bookie, those whose entries are missing, and
+//! those whose copies share a rack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_metadata_store::Expect;
-use hulse_model::paths::ledgers::writable_bookies;
+use hulse_model::paths::ledgers::{RACKS, writable_bookies};
 use hulse_model::varint;
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ use crate::copy_count::mark_short_copies;
 use crate::election::Entry;
 use crate::ledger::Scan;
 use crate::marks::{self, now_ms};
-use crate::{Changes, Counters, Error, Settings, Store, switches};
+use crate::{Changes, Counters, Error, Settings, Store, placement, switches};
 
 /// The longest time between two looks at the metadata store.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
@@ -33,6 +34,8 @@ struct Term {
     /// When all ledgers were last compared with the registrations.
     audited_at: Option<Instant>,
     known: BTreeSet<String>,
+    /// The writable bookies, each with its process and its rack.
+    writable: BTreeSet<(String, Option<String>, Option<String>)>,
     missing_since: BTreeMap<String, Instant>,
     /// The lost and the decommissioning bookies whose ledgers have been marked.
     handled: BTreeSet<String>,
@@ -75,6 +78,7 @@ impl Auditor {
             store.recovery_path(switches::DELAY),
             restore_path(store.root()),
             store.recovery_path(DECOMMISSIONING),
+            store.pulsar_path(RACKS),
         ])
     }
 
@@ -113,11 +117,16 @@ impl Auditor {
             settled_at: now + settings.settling_time,
             audited_at: None,
             known: BTreeSet::new(),
+            writable: BTreeSet::new(),
             missing_since: BTreeMap::new(),
             handled: BTreeSet::new(),
             delay: stored_delay,
         });
         term.observe(&bookies, now, settings.settling_time);
+        if term.observe_writable(&bookies) {
+            self.counters.is_auditor.store(true, Ordering::Relaxed);
+            self.counters.bookie_returned.notify_one();
+        }
         if !switches::may_run(store).await? {
             return Ok(IDLE_PERIOD);
         }
@@ -150,6 +159,20 @@ impl Auditor {
 }
 
 impl Term {
+    /// Returns whether a bookie has become writable, has restarted or is in another rack. For a new auditor
+    /// all have, because its predecessor may have been lost together with one.
+    fn observe_writable(&mut self, bookies: &Bookies) -> bool {
+        let earlier = std::mem::take(&mut self.writable);
+        for (id, bookie) in bookies
+            .iter()
+            .filter(|(_, bookie)| bookie.state == State::Writable)
+        {
+            self.writable
+                .insert((id.to_owned(), bookie.identity.clone(), bookie.rack.clone()));
+        }
+        !self.writable.is_subset(&earlier)
+    }
+
     fn observe(&mut self, bookies: &Bookies, now: Instant, settling_time: Duration) {
         self.known
             .extend(bookies.iter().map(|(id, _)| id.to_owned()));
@@ -213,7 +236,8 @@ async fn mark_ledgers_of_lost_bookies(
     Ok(())
 }
 
-/// The periodic check that the bookies have the first and the last entry of each replica.
+/// The checks that need the bookies: that they have enough entries in the right racks, and, much less often,
+/// that they return the first and the last entry of each replica.
 pub(crate) struct LedgerCheck {
     store: Store,
     interval: Duration,
@@ -240,25 +264,31 @@ impl LedgerCheck {
     }
 
     pub(crate) async fn run(mut self) {
-        let mut counted_at = Instant::now();
-        while !self.interval.is_zero() {
-            tokio::time::sleep(self.interval.min(self.count_interval).min(IDLE_PERIOD)).await;
+        let is_periodic = !self.interval.is_zero();
+        let mut pause = self.count_interval.min(IDLE_PERIOD);
+        if is_periodic {
+            pause = pause.min(self.interval);
+        }
+        let (mut counted_at, mut has_returned) = (Instant::now(), false);
+        loop {
+            let returned = self.counters.bookie_returned.notified();
+            has_returned |= tokio::time::timeout(pause, returned).await.is_ok();
             let check = async {
                 if !self.counters.is_auditor.load(Ordering::Relaxed) {
                     return Ok(());
                 }
-                if counted_at.elapsed() >= self.count_interval
-                    && switches::may_run(&self.store).await?
-                {
-                    mark_short_copies(
-                        &self.store,
-                        &mut self.copier.connections,
-                        self.request_timeout,
-                    )
-                    .await?;
-                    counted_at = Instant::now();
+                let is_due =
+                    has_returned || is_periodic && counted_at.elapsed() >= self.count_interval;
+                if is_due && switches::may_run(&self.store).await? {
+                    let connections = &mut self.copier.connections;
+                    mark_short_copies(&self.store, connections, self.request_timeout).await?;
+                    placement::mark_misplaced(&self.store).await?;
+                    (counted_at, has_returned) = (Instant::now(), false);
                 }
-                self.check_if_due().await
+                if is_periodic {
+                    self.check_if_due().await?;
+                }
+                Ok::<_, Error>(())
             };
             if let Err(error) = check.await {
                 tracing::warn!("the check of all ledgers has failed: {error}");
@@ -273,7 +303,8 @@ impl LedgerCheck {
             let mut bytes = value.strip_prefix(&[CHECK_TIME_TAG])?.iter().copied();
             varint::decode(|| bytes.next())
         });
-        let age = Duration::from_millis(now_ms().saturating_sub(checked_ms.unwrap_or(0)));
+        // A time from a clock that was ahead must not postpone the check until then.
+        let age = Duration::from_millis(now_ms().abs_diff(checked_ms.unwrap_or(0)));
         if age < self.interval || !switches::may_run(store).await? {
             return Ok(());
         }

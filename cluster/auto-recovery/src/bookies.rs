@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
+use hulse_bookkeeper_wire::recovery_keys::cookies_path;
 use hulse_bookkeeper_wire::registration::{Address, Registration};
 use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
 use hulse_quorum::Affinity;
@@ -27,7 +28,7 @@ pub fn is_valid_id(id: &str) -> bool {
 /// The path of a bookie's cookie.
 #[must_use]
 pub fn cookie_path(store: &Store, id: &str) -> String {
-    format!("{}/cookies/{id}", store.root())
+    format!("{}/{id}", cookies_path(store.root()))
 }
 
 /// The key that tells a bookie to become read-only, and auto-recovery to move its ledgers.
@@ -65,6 +66,8 @@ pub struct Bookie {
     pub identity: Option<String>,
     /// Why it is read-only, if it says so.
     pub read_only_reason: Option<String>,
+    /// Says that one of its certificates has expired, or soon will.
+    pub certificate_warning: Option<String>,
     /// Whether its registration says that it runs a worker.
     pub runs_auto_recovery: bool,
     /// The rack from `pulsar-admin bookies set-bookie-rack`.
@@ -101,7 +104,7 @@ impl Bookies {
 
     async fn read_among(store: &Store, only: Option<&BTreeSet<String>>) -> Result<Bookies, Error> {
         let mut all: BTreeMap<String, Bookie> = BTreeMap::new();
-        for id in list(store, &format!("{}/cookies", store.root()), only).await? {
+        for id in list(store, &cookies_path(store.root()), only).await? {
             all.entry(id).or_default();
         }
         // A bookie that changes its mode creates one key and then deletes the other. Two listings
@@ -125,6 +128,7 @@ impl Bookies {
                 (bookie.identity, bookie.read_only_reason) =
                     (found.identity, found.read_only_reason);
                 bookie.runs_auto_recovery = found.runs_auto_recovery;
+                bookie.certificate_warning = found.certificate_warning;
             }
         }
         let decommissioning = store.recovery_path(DECOMMISSIONING);
@@ -171,6 +175,10 @@ impl Bookies {
         self.get(id).map_or(State::Down, |bookie| bookie.state)
     }
 
+    pub(crate) fn rack(&self, id: &str) -> Option<&str> {
+        self.get(id)?.rack.as_deref()
+    }
+
     /// Another registered bookie with this one's address.
     #[must_use]
     pub fn rival(&self, id: &str) -> Option<&str> {
@@ -195,9 +203,8 @@ impl Bookies {
         affinity: &Affinity,
     ) -> Vec<String> {
         let rank = |id: &str| affinity.rank(&self.get(id)?.groups);
-        let rack = |id: &str| self.get(id).and_then(|bookie| bookie.rack.as_deref());
         let others = (0..ensemble.len()).filter(|at| *at != position);
-        let used: BTreeSet<_> = others.map(|at| rack(&ensemble[at])).collect();
+        let used: BTreeSet<_> = others.map(|at| self.rack(&ensemble[at])).collect();
         let is_usable = |id: &&String| {
             self.state(id) == State::Writable
                 && !self.is_gone(id)
@@ -206,7 +213,7 @@ impl Bookies {
         };
         let mut candidates: Vec<String> = self.0.keys().filter(is_usable).cloned().collect();
         let random = RandomState::new();
-        candidates.sort_by_key(|id| (rank(id), used.contains(&rack(id)), random.hash_one(id)));
+        candidates.sort_by_key(|id| (rank(id), used.contains(&self.rack(id)), random.hash_one(id)));
         candidates
     }
 }

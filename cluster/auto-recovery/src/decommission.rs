@@ -14,12 +14,12 @@ use crate::bookies::{self, Bookies, State};
 use crate::connections::Connections;
 use crate::inventory::Inventory;
 use crate::lane::Attempt;
-use crate::ledger::{self, BATCH_LEDGERS, Scan, StoredLedger};
+use crate::ledger::{self, BATCH_LEDGERS, StoredLedger};
 use crate::marks::{self, Mark};
-use crate::problems::{probe, usual_ensemble_size};
+use crate::problems::probe;
 use crate::repair::LANES;
 use crate::worker::Worker;
-use crate::{Counters, Error, Settings, Store, switches};
+use crate::{Counters, Error, PlacementPolicy, Settings, Store, switches};
 
 /// The rounds in which every remaining ledger may fail before the command gives up.
 const FAILED_ROUNDS_MAX: u32 = 5;
@@ -186,7 +186,10 @@ async fn check(store: &Store, settings: &Settings, id: &str) -> Result<State, Er
     let others = bookies
         .iter()
         .filter(|(other, _)| *other != id && is_writable(*other) && !bookies.is_gone(other));
-    let probes = probe(store, settings, others)?.join_all().await;
+    let remaining = Vec::from_iter(others);
+    let probes = probe(store, settings, remaining.iter().copied())?
+        .join_all()
+        .await;
     let others = probes.iter().filter(|it| it.is_none()).count();
     let silent = String::from_iter(
         probes
@@ -200,13 +203,23 @@ async fn check(store: &Store, settings: &Settings, id: &str) -> Result<State, Er
             .into_iter()
             .map(|(ledger, size)| (format!("ledger {ledger}"), size as usize)),
     );
-    if state == State::Writable && Scan::new(store).next_batch().await?.is_some() {
-        needs.push(("a new ledger".to_owned(), usual_ensemble_size(store).await?));
+    let policies = PlacementPolicy::read_all(store).await?;
+    for policy in &policies {
+        needs.push(("a new ledger".to_owned(), policy.quorum.ensemble as usize));
     }
     if let Some((ledger, size)) = needs.into_iter().find(|(_, size)| *size > others) {
         return Err(Error::Failed(format!(
             "{ledger} needs {size} bookies, but only {others} others are writable{silent}. Add a \
              bookie, or give {id} a new disk with 'hulse cluster rebuild'"
+        )));
+    }
+    let remaining = Vec::from_iter(remaining.into_iter().map(|(_, bookie)| bookie));
+    if let Some(needed) = policies
+        .iter()
+        .find_map(|policy| policy.shortage(&remaining, remaining.len()))
+    {
+        return Err(Error::Failed(format!(
+            "without {id}, the bookies are not enough: a new ledger needs {needed}. Add a bookie to its rack"
         )));
     }
     if state != State::Down

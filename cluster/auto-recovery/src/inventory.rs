@@ -1,11 +1,12 @@
 //! The ledgers that the bookies say they have. Only Hulse's bookies can list them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hulse_bookkeeper_wire::extensions::{HeldLedger, decode_inventory, inventory_request};
 
 use crate::bookies::Bookies;
 use crate::connections::Connections;
+use crate::{Error, Settings, Store};
 
 /// A ledger that bookies have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,25 @@ pub struct Held {
     pub entries: i64,
     /// The bookies.
     pub bookies: Vec<String>,
+}
+
+/// The ledgers of which any bookie has an entry, or `None` unless every bookie can tell.
+pub async fn written_ledgers(
+    store: &Store,
+    settings: &Settings,
+) -> Result<Option<BTreeSet<i64>>, Error> {
+    let bookies = Bookies::read(store).await?;
+    let inventory = Inventory::read(&mut Connections::new(store, settings)?, &bookies).await;
+    let is_rebuilding = bookies.iter().any(|(_, bookie)| bookie.is_rebuilding);
+    if is_rebuilding || !inventory.silent.is_empty() || !inventory.unlisted.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(
+        inventory
+            .ids()
+            .filter(|id| inventory.summary(*id).entries > 0)
+            .collect(),
+    ))
 }
 
 #[derive(Default)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
+use hulse_bookkeeper_wire::recovery_keys::cookies_path;
 use hulse_metadata_store::{SessionState, Watcher};
 use hulse_model::paths::ledgers::{RACKS, writable_bookies};
 
@@ -10,8 +11,7 @@ use crate::bookies::{Bookies, DECOMMISSIONING, REBUILDING};
 use crate::closer::lock;
 use crate::{Error, Store};
 
-/// [`Bookies`], of which only those are read again that the store has reported as changed. One that is
-/// down may be missing, or still listed without its cookie.
+/// [`Bookies`], of which only those are read again that the store has reported as changed.
 pub struct KnownBookies {
     store: Store,
     /// Empty after a read that has failed or was cancelled.
@@ -29,6 +29,7 @@ impl KnownBookies {
         let stale = Arc::new(Stale::default());
         for prefix in [
             writable_bookies(store.root()),
+            cookies_path(store.root()),
             store.recovery_path(DECOMMISSIONING),
             store.recovery_path(REBUILDING),
             store.pulsar_path(RACKS),

@@ -87,7 +87,9 @@ impl Lane {
             if !rest.is_zero() {
                 return Ok(Attempt::Later(rest));
             }
-            tracing::info!("closing ledger {ledger}, whose writer has not replaced a lost bookie");
+            tracing::info!(
+                "closing ledger {ledger}, whose writer has not replaced a lost or misplaced bookie"
+            );
             self.repairer.close(ledger).await?;
         }
         *open_since = None;

@@ -21,7 +21,7 @@ pub const BATCH_LEDGERS: usize = 256;
 const NAMES_PER_READ: usize = 10;
 
 /// One version of a ledger's key.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredLedger {
     /// The ledger id.
     pub id: i64,
@@ -81,6 +81,34 @@ impl StoredLedger {
         Some(members)
     }
 
+    /// Where its entries are, or `None` if the metadata is invalid.
+    #[must_use]
+    pub fn copies(&self) -> Option<Copies> {
+        let (ledger, mut write_sets) = (self.decode().ok()?, Vec::new());
+        for fragment in ledger.fragments() {
+            let last = ledger.last_entry(fragment);
+            if last.is_some_and(|last| last < ledger.first_entry(fragment)) {
+                continue;
+            }
+            for members in ledger.write_sets(ledger.ensemble(fragment)) {
+                write_sets.push(WriteSet {
+                    bookies: members.into_iter().map(str::to_owned).collect(),
+                    is_open: last.is_none(),
+                });
+            }
+        }
+        Some(Copies {
+            ack_quorum: ledger.ack_quorum(),
+            write_sets,
+        })
+    }
+
+    /// Deletes the ledger. Returns false if it has changed.
+    pub async fn delete(&self, store: &Store) -> Result<bool, Error> {
+        let path = ledger_path_under(store.root(), self.id);
+        store.delete(&path, Expect::Version(self.version)).await
+    }
+
     /// Whether the metadata is valid and says that the ledger is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
@@ -128,6 +156,24 @@ impl StoredLedger {
             metadata,
         })
     }
+}
+
+/// Where the entries of a ledger are.
+#[derive(Clone, Debug)]
+pub struct Copies {
+    /// The copies that confirm an entry.
+    pub ack_quorum: usize,
+    /// Those of all fragments that can have an entry.
+    pub write_sets: Vec<WriteSet>,
+}
+
+/// Bookies that store the same entries.
+#[derive(Clone, Debug)]
+pub struct WriteSet {
+    /// Their ids.
+    pub bookies: Vec<String>,
+    /// Whether they can get more entries.
+    pub is_open: bool,
 }
 
 /// Reads all ledgers in batches. A failure ends it with an error, never with a shorter list.
@@ -253,6 +299,22 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub(crate) fn affinity(&self) -> hulse_quorum::Affinity {
         hulse_quorum::Affinity::of_ledger(&self.metadata)
+    }
+
+    pub(crate) fn quorum(&self) -> Quorum {
+        self.quorum
+    }
+
+    /// The members of an ensemble that store the same entries, starting at each position.
+    pub(crate) fn write_sets<'a>(
+        &self,
+        ensemble: &'a [String],
+    ) -> impl Iterator<Item = Vec<&'a str>> + use<'a> {
+        let size = self.quorum.write as usize;
+        (0..ensemble.len()).map(move |first| {
+            let members = ensemble.iter().cycle().skip(first).take(size);
+            members.map(String::as_str).collect()
+        })
     }
 
     pub(crate) fn ack_quorum(&self) -> usize {

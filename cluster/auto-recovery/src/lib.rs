@@ -1,8 +1,8 @@
 //! Auto-recovery: restores the copies of ledgers that bookies have lost.
 //!
 //! All state is in BookKeeper's own keys below `underreplication`, so Apache's auditor, workers and
-//! shell can take part. One elected `auditor` marks the ledgers that name a lost bookie. Each
-//! `worker` has its `lane`s lock marked ledgers, repair them (`repair`, `copy`) and remove the marks.
+//! shell can take part. One elected `auditor` marks the ledgers that name a lost bookie, lack
+//! entries or have a poor `placement`. Each `worker` has its `lane`s lock marked ledgers, repair them (`repair`, `copy`) and remove the marks.
 //!
 //! Start with [`AutoRecovery`], then `worker` and `repair`. [`check`], [`restore`] and [`problems`] serve
 //! an operator's commands.
@@ -21,6 +21,8 @@ mod known_bookies;
 mod lane;
 pub mod ledger;
 pub mod marks;
+mod placement;
+mod placement_policy;
 pub mod problems;
 pub mod rebuild;
 mod repair;
@@ -36,6 +38,7 @@ mod worker;
 
 pub use election::Election;
 pub use known_bookies::KnownBookies;
+pub use placement_policy::PlacementPolicy;
 pub use service::{AutoRecovery, Counters};
 pub use settings::Settings;
 pub use store::{Changes, Error, Store, check_layout, instance_id};

@@ -7,7 +7,7 @@
 //! locks/urL%010d                          ephemeral; bookieId: "<holder>"
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -62,11 +62,27 @@ impl Mark {
     /// Reads a ledger's mark.
     pub async fn read(store: &Store, ledger: i64) -> Result<Option<Mark>, Error> {
         let found = store.get(&mark_path(store, ledger)).await?;
-        Ok(found.map(|(value, stat)| Mark {
-            bookies: text_format::values(&value, "replica").into_iter().collect(),
-            created_ms: text_format::value(&value, "ctime").and_then(|text| text.parse().ok()),
-            version: stat.version,
-        }))
+        Ok(found.map(|(value, stat)| Mark::decode(&value, stat.version)))
+    }
+
+    /// Reads the marks of those of `ledgers` that have one.
+    pub async fn read_all(store: &Store, ledgers: Vec<i64>) -> Result<BTreeMap<i64, Mark>, Error> {
+        let paths = ledgers.iter().map(|id| mark_path(store, *id)).collect();
+        let mut marks = BTreeMap::new();
+        for (ledger, found) in ledgers.into_iter().zip(store.get_all(paths).await?) {
+            if let Some((value, stat)) = found {
+                marks.insert(ledger, Mark::decode(&value, stat.version));
+            }
+        }
+        Ok(marks)
+    }
+
+    fn decode(value: &[u8], version: i64) -> Mark {
+        Mark {
+            bookies: text_format::values(value, "replica").into_iter().collect(),
+            created_ms: text_format::value(value, "ctime").and_then(|text| text.parse().ok()),
+            version,
+        }
     }
 
     /// Removes the mark, unless the ledger has been marked again. Returns whether it is gone.

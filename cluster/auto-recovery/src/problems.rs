@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hulse_bookkeeper_wire::recovery_keys::{RESTORE_PENDING, restore_path};
+use hulse_bookkeeper_wire::registration::DISK_STALLED;
 use hulse_metadata_store::Expect;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::bookies::{Bookie, Bookies, State};
 use crate::connections::Connections;
-use crate::ledger::Scan;
-use crate::{Error, Settings, Store, marks, restore};
+use crate::{Error, PlacementPolicy, Settings, Store, marks, restore};
 
 /// How long a bookie gets to give its identity.
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,18 +64,11 @@ async fn of_metadata_store(store: &Store) -> Option<Problem> {
     Some(Problem::unwritable_store(message))
 }
 
-/// The ensemble size of one of the newest ledgers, for callers that do not know the brokers' setting.
-pub async fn usual_ensemble_size(store: &Store) -> Result<usize, Error> {
-    let batch = Scan::new(store).next_batch().await?.unwrap_or_default();
-    let newest = batch.iter().rev().find_map(|stored| stored.decode().ok());
-    Ok(newest.map_or(1, |ledger| ledger.ensemble(0).len()))
-}
-
 /// The problems that block writes. `pulsar` is the store of the topics, which may be another one.
 pub async fn blocking(
     [store, pulsar]: [&Store; 2],
     bookies: &Bookies,
-    ensemble_size: usize,
+    policies: &[PlacementPolicy],
 ) -> Result<Vec<Problem>, Error> {
     if let Some(evidence) = restore::evidence(store).await? {
         let message = format!("{RESTORE_PENDING} ({evidence})");
@@ -83,14 +76,17 @@ pub async fn blocking(
     }
     let unwritable = tokio::join!(of_metadata_store(store), of_metadata_store(pulsar));
     let mut found = Vec::from_iter(unwritable.0.or(unwritable.1));
-    let writable = bookies
+    let mut writable = Vec::from_iter(bookies.iter().map(|(_, bookie)| bookie));
+    let members = writable.len();
+    writable.retain(|bookie| bookie.state == State::Writable);
+    let mut shortage = policies
         .iter()
-        .filter(|(_, it)| it.state == State::Writable)
-        .count();
-    if writable < ensemble_size {
-        let message = format!(
-            "not enough bookies: a new ledger needs {ensemble_size} writable ones, found {writable}"
-        );
+        .find_map(|policy| policy.shortage(&writable, members));
+    if writable.is_empty() && policies.is_empty() {
+        shortage = Some("a writable one, found 0".to_owned());
+    }
+    if let Some(needed) = shortage {
+        let message = format!("not enough bookies: a new ledger needs {needed}");
         found.push(problem("notEnoughBookies", true, message));
     }
     Ok(found)
@@ -193,11 +189,18 @@ pub async fn others(
             .unwrap_or("its log says why");
         match bookie.state {
             State::Writable => {}
+            State::ReadOnly if reason == DISK_STALLED => add(
+                "bookieDiskStalled",
+                format!("bookie {id} takes no entries: {reason}"),
+            ),
             State::ReadOnly => add(
                 "bookieReadOnly",
                 format!("bookie {id} is read-only: {reason}"),
             ),
             State::Down => add("bookieDown", format!("bookie {id} is down")),
+        }
+        if let Some(warning) = &bookie.certificate_warning {
+            add("credentialsExpiring", format!("bookie {id}: {warning}"));
         }
         if bookie.is_rebuilding {
             let text =
@@ -229,7 +232,7 @@ pub async fn others(
     let count = marks::list(store).await?.len();
     if count > 0 {
         let message = format!(
-            "ledgers with lost or damaged copies: {count}; `hulse cluster check` has the details"
+            "ledgers with lost, damaged or misplaced copies: {count}; `hulse cluster check` has the details"
         );
         add("underReplicated", message);
     }

@@ -3,6 +3,8 @@
 //! A registered bookie that lacks entries gets them back. A bookie that is gone, or cannot take
 //! them, is replaced: the metadata names the new bookie only after that has confirmed every entry.
 //! The last fragment of an open ledger belongs to its writer, so such a ledger must be closed first.
+//!
+//! A ledger that has all its copies then moves those that share a rack, where it can.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,9 +12,11 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use hulse_model::paths::ledgers::writable_bookies;
 
+use crate::bookies::Bookies;
 use crate::closer::Closer;
 use crate::copy::{Copier, CopyError, Extent};
 use crate::ledger::{Ledger, Replica};
+use crate::placement::{self, Improvement};
 use crate::{Counters, Error, KnownBookies, Settings, Store};
 
 /// The ledgers that one worker repairs at a time. Their requests share the bookies' syncs and the
@@ -79,7 +83,33 @@ impl Repairer {
                 Err(error) => result = result.and(Err(error)),
             }
         }
-        result
+        result?;
+        self.spread(&mut ledger).await
+    }
+
+    async fn spread(&mut self, ledger: &mut Ledger) -> Result<Outcome, Error> {
+        let bookies = self.bookies.get().await?;
+        while let Some(Improvement { replica, targets }) = placement::improvement(&bookies, ledger)
+        {
+            if !placement::uses_racks(&self.store, &bookies).await? {
+                break;
+            }
+            let mut reasons = Vec::new();
+            match self
+                .replace(&bookies, ledger, replica, targets, &mut reasons)
+                .await?
+            {
+                Some(Outcome::Complete) => {}
+                Some(Outcome::MustClose) => return Ok(Outcome::MustClose),
+                None => {
+                    let reasons = reasons.join("; ");
+                    return Err(Error::Failed(format!(
+                        "a copy cannot move to another rack: {reasons}"
+                    )));
+                }
+            }
+        }
+        Ok(Outcome::Complete)
     }
 
     async fn repair_replica(
@@ -112,9 +142,43 @@ impl Repairer {
             }
         }
         let (ensemble, affinity) = (ledger.ensemble(replica.fragment), ledger.affinity());
-        for new in bookies.replacements(ensemble, replica.position, &affinity) {
+        let targets = bookies.replacements(ensemble, replica.position, &affinity);
+        if let Some(outcome) = self
+            .replace(bookies, ledger, replica, targets, &mut reasons)
+            .await?
+        {
+            return Ok(outcome);
+        }
+        reasons.push("no further writable bookie is outside the ensemble".to_owned());
+        if !affinity.primary.is_empty() {
+            reasons.push(format!(
+                "the ledger is bound to the bookie groups {:?}",
+                affinity.primary
+            ));
+        }
+        let reasons = reasons.join("; ");
+        Err(Error::Failed(format!(
+            "{old} cannot be replaced: {reasons}"
+        )))
+    }
+
+    /// Moves a replica to the first of `targets` that takes it. `None` if none does, for these `reasons`.
+    async fn replace(
+        &mut self,
+        bookies: &Bookies,
+        ledger: &mut Ledger,
+        replica: Replica,
+        targets: Vec<String>,
+        reasons: &mut Vec<String>,
+    ) -> Result<Option<Outcome>, Error> {
+        let (old, end) = (
+            ledger.bookie(replica).to_owned(),
+            ledger.last_entry(replica.fragment),
+        );
+        let copier = &mut self.copier;
+        for new in targets {
             let Some(extent) = end.map(Extent::closed) else {
-                return Ok(Outcome::MustClose);
+                return Ok(Some(Outcome::MustClose));
             };
             let mut copied = copier.fill(bookies, ledger, replica, extent, &new).await;
             // The old bookie's fence must be replaced too, or the ledger's writer could go on.
@@ -130,23 +194,13 @@ impl Repairer {
                 Ok(()) => {
                     ledger.replace(&self.store, replica, &new).await?;
                     tracing::info!("ledger {}: {new} has replaced {old}", ledger.id);
-                    return Ok(Outcome::Complete);
+                    return Ok(Some(Outcome::Complete));
                 }
                 Err(CopyError::Target(reason)) => reasons.push(reason),
                 Err(error) => return Err(Error::Failed(error.to_string())),
             }
         }
-        reasons.push("no further writable bookie is outside the ensemble".to_owned());
-        if !affinity.primary.is_empty() {
-            reasons.push(format!(
-                "the ledger is bound to the bookie groups {:?}",
-                affinity.primary
-            ));
-        }
-        let reasons = reasons.join("; ");
-        Err(Error::Failed(format!(
-            "{old} cannot be replaced: {reasons}"
-        )))
+        Ok(None)
     }
 
     /// Fences the ledger's writer and closes the ledger.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use crate::auditor::{Auditor, LedgerCheck};
@@ -13,6 +14,8 @@ use crate::{Error, Settings, Store, marks};
 #[derive(Debug, Default)]
 pub struct Counters {
     pub(crate) is_auditor: AtomicBool,
+    /// The auditor has seen a bookie return or change its rack.
+    pub(crate) bookie_returned: Notify,
     pub(crate) under_replicated: AtomicU64,
     pub(crate) repaired_ledgers: AtomicU64,
     pub(crate) copied_bytes: AtomicU64,

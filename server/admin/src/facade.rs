@@ -22,6 +22,7 @@ pub(crate) use topics::Partitions;
 
 use crate::http::error::{ApiError, ApiResult};
 use crate::overview::history::History;
+use crate::self_check::SelfCheck;
 use broker_client::BrokerClient;
 use hulse_broker::BrokerSettings;
 use hulse_broker::authorization::AuthorizationService;
@@ -45,6 +46,7 @@ struct Inner {
     /// Runs the steps of workflows one at a time per topic.
     leased_calls: KeyedLimiter,
     history: History,
+    self_check: Arc<SelfCheck>,
 }
 
 impl BrokerFacade {
@@ -55,6 +57,7 @@ impl BrokerFacade {
                 handle.context.tls_connector.clone(),
                 handle.context.broker_credentials.clone(),
             ),
+            self_check: SelfCheck::start(&handle.context),
             context: handle.context,
             stage: handle.stage,
             web_urls: handle.web_urls,
@@ -70,6 +73,11 @@ impl BrokerFacade {
     /// The history of this broker's own topics.
     pub fn history(&self) -> &History {
         &self.0.history
+    }
+
+    /// The state of this broker's credentials and clock.
+    pub(crate) fn self_check(&self) -> &SelfCheck {
+        &self.0.self_check
     }
 
     /// The headers of a response to `OPTIONS`.

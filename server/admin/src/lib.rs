@@ -20,6 +20,7 @@ mod ownership;
 mod policies;
 mod problems;
 mod rest;
+mod self_check;
 mod stats;
 mod workflows;
 

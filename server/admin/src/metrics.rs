@@ -82,6 +82,17 @@ impl MetricsManager {
         add_bookkeeper_metrics(broker, &mut samples);
         let is_blocked = u64::from(are_writes_blocked(broker).await);
         samples.add("hulse_writes_blocked", MetricType::Gauge, is_blocked);
+        let check = broker.self_check();
+        samples.add(
+            "hulse_expiring_credentials",
+            MetricType::Gauge,
+            check.expiring_credentials(),
+        );
+        samples.add(
+            "hulse_clock_jump_seconds",
+            MetricType::Gauge,
+            check.clock_jump_seconds(),
+        );
         let process = tokio::task::spawn_blocking(process::read).await;
         for (name, kind, value) in process.unwrap_or_default() {
             samples.add(name, kind, value);

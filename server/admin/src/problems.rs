@@ -15,6 +15,7 @@ pub async fn all(broker: &BrokerFacade, is_thorough: bool) -> ApiResult<Vec<Prob
     let of_stores = broker.storage_problems(is_thorough).await;
     let mut all = Vec::from_iter(of_stores.into_iter().flat_map(serde_json::from_value));
     all.extend(full_disk(broker));
+    all.extend(broker.self_check().problems());
     all.extend(unloadable(broker).await?);
     Ok(all)
 }

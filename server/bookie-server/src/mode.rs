@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hulse_bookie::node::Admission;
+use hulse_bookkeeper_wire::registration::DISK_STALLED;
 use tokio::sync::watch;
 
 /// Why a bookie refuses ordinary adds. It still serves reads, fences and ledger recovery.
@@ -19,6 +20,8 @@ pub enum ReadOnlyReason {
     Requested,
     /// The disk's usage is above the threshold.
     DiskFull,
+    /// The journal has not finished a commit for a long time. Adds are still taken, and wait.
+    DiskStalled,
 }
 
 impl fmt::Display for ReadOnlyReason {
@@ -29,6 +32,7 @@ impl fmt::Display for ReadOnlyReason {
             ReadOnlyReason::Configured => "forceReadOnlyBookie is set",
             ReadOnlyReason::Requested => "an operator asked for it",
             ReadOnlyReason::DiskFull => "the disk is full",
+            ReadOnlyReason::DiskStalled => DISK_STALLED,
         })
     }
 }
@@ -41,11 +45,13 @@ pub(crate) struct Restrictions {
     pub(crate) is_suspended: bool,
     pub(crate) is_requested: bool,
     pub(crate) is_disk_full: bool,
+    pub(crate) is_disk_stalled: bool,
     /// The remaining space is kept for fences and compaction.
     pub(crate) is_disk_exhausted: bool,
 }
 
 impl Restrictions {
+    /// Why adds are refused. A stall is no reason: the adds that have waited for its end would fail.
     fn reason(self) -> Option<ReadOnlyReason> {
         let requested = self.is_requested.then_some(ReadOnlyReason::Requested);
         let full = self.is_disk_full.then_some(ReadOnlyReason::DiskFull);
@@ -65,7 +71,10 @@ impl Mode {
     pub(crate) fn change(&self, change: impl FnOnce(&mut Restrictions)) {
         let mut restrictions = self.lock();
         change(&mut restrictions);
-        let reason = restrictions.reason();
+        let stalled = restrictions
+            .is_disk_stalled
+            .then_some(ReadOnlyReason::DiskStalled);
+        let reason = restrictions.reason().or(stalled);
         let replace = |known: &mut _| std::mem::replace(known, reason) != reason;
         match (self.reason.send_if_modified(replace), reason) {
             (false, _) => {}

@@ -71,6 +71,7 @@ pub enum Ending {
 #[derive(Default)]
 struct Status {
     is_registered: AtomicBool,
+    expiring_certificates: AtomicU64,
     collected_ledgers: AtomicU64,
     gc_failures: AtomicU64,
     ledgers_to_rebuild: AtomicU64,

@@ -145,6 +145,7 @@ impl Server {
         let stage = watch::Sender::new(Stage::Serving);
         let mut tasks = JoinSet::new();
         tasks.spawn(check_disk(Arc::clone(&context)));
+        tasks.spawn(watch_journal(Handle(Arc::clone(&context))));
         tasks.spawn(end_periods(Arc::clone(&context.metrics)));
         Ok(Server {
             handle: Handle(context),
@@ -253,6 +254,7 @@ impl Handle {
         let mut text = String::new();
         self.0.metrics.write(&mut text);
         let is_writable = self.read_only().borrow().is_none();
+        let is_stalled = *self.read_only().borrow() == Some(ReadOnlyReason::DiskStalled);
         let is_full = self.0.disk_monitor.is_full().load(Ordering::Relaxed);
         let (space, connections) = (self.disk_space(), &self.0.connections);
         for (series, value) in [
@@ -270,6 +272,7 @@ impl Handle {
                 "hulse_bookie_connections",
                 connections.load(Ordering::Relaxed) as u64,
             ),
+            ("hulse_bookie_disk_stalled", is_stalled.into()),
             ("hulse_bookie_damaged", lookup.may_be_incomplete().into()),
         ] {
             write_sample(&mut text, "gauge", series, value);
@@ -312,6 +315,23 @@ async fn check_disk(context: Arc<Context>) {
         let monitor = Arc::clone(&context.disk_monitor);
         // A failure does not stop later checks.
         let _ = tokio::task::spawn_blocking(move || monitor.check()).await;
+    }
+}
+
+/// A disk that hangs fails no call, and the bookie goes on answering reads and keeping its session.
+async fn watch_journal(handle: Handle) {
+    let Context { settings, mode, .. } = &*handle.0;
+    loop {
+        sleep(settings.stall_timeout / 4).await;
+        let mut ping = std::pin::pin!(handle.ping());
+        if tokio::time::timeout(settings.stall_timeout, &mut ping)
+            .await
+            .is_err()
+        {
+            mode.change(|restrictions| restrictions.is_disk_stalled = true);
+            ping.await;
+            mode.change(|restrictions| restrictions.is_disk_stalled = false);
+        }
     }
 }
 

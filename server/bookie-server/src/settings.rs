@@ -24,6 +24,8 @@ pub struct Settings {
     pub compaction_bytes_per_second: u64,
     /// The longest time that an add waits for others to share its sync.
     pub journal_group_wait: Duration,
+    /// The bookie registers as read-only while a commit takes longer than this.
+    pub stall_timeout: Duration,
     /// The bookie becomes read-only when this part of the disk is used.
     pub disk_usage_threshold: f64,
     /// The bookie becomes writable again below this usage, or below the threshold if that is lower.
@@ -55,6 +57,7 @@ impl Default for Settings {
             reader_threads: 4,
             compaction_bytes_per_second: 32 * 1024 * 1024,
             journal_group_wait: Duration::from_millis(1),
+            stall_timeout: Duration::from_secs(10),
             disk_usage_threshold: 0.95,
             disk_usage_low_threshold: 0.95,
             disk_check_interval: Duration::from_secs(10),

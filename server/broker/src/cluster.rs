@@ -71,6 +71,8 @@ pub struct ClusterSettings {
     pub network_gigabits: Option<f64>,
     /// The bookies that a ledger needs by default (`managedLedgerDefaultEnsembleSize`).
     pub ensemble_size: u64,
+    /// The time between the two scans that find a ledger orphaned.
+    pub orphan_scan_interval: Duration,
 }
 
 impl Default for ClusterSettings {
@@ -81,6 +83,7 @@ impl Default for ClusterSettings {
             bundle_metrics: false,
             network_gigabits: None,
             ensemble_size: 2,
+            orphan_scan_interval: Duration::from_secs(3600),
         }
     }
 }

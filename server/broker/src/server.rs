@@ -327,6 +327,20 @@ impl Broker {
         })
     }
 
+    /// Tells whether this broker is its cluster's leader at the time of the call.
+    pub fn leadership(&self) -> impl Fn() -> bool + Send + 'static + use<> {
+        let context = Arc::downgrade(&self.context);
+        move || {
+            let context = context.upgrade();
+            context.is_some_and(|context| {
+                context
+                    .cluster
+                    .as_ref()
+                    .is_some_and(|cluster| cluster.is_leader())
+            })
+        }
+    }
+
     /// The bound address of the binary protocol: its plain port, or else its TLS port.
     pub fn binary_address(&self) -> SocketAddr {
         self.binary_address

@@ -1,6 +1,6 @@
 //! The broker's TLS settings, for its listeners and for connections to other brokers.
 
-use hulse_util::tls::{ClientSettings, ServerSettings};
+use hulse_util::tls::{CertificateFiles, ClientSettings, ServerSettings};
 
 /// The TLS ports and certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub struct TlsSettings {
     pub client_enabled: bool,
     /// The `brokerClient...` keys and `tlsHostnameVerificationEnabled`.
     pub client: ClientSettings,
+    /// The certificates for the bookies and the metadata store, whose expiry the broker reports too.
+    pub storage_certificates: CertificateFiles,
 }
 
 impl Default for TlsSettings {
@@ -30,6 +32,7 @@ impl Default for TlsSettings {
             web_protocols: Vec::new(),
             web_ciphers: Vec::new(),
             client_enabled: false,
+            storage_certificates: CertificateFiles::default(),
             client: ClientSettings {
                 verify_hostname: false,
                 ..ClientSettings::default()
@@ -39,6 +42,18 @@ impl Default for TlsSettings {
 }
 
 impl TlsSettings {
+    /// All certificates that are in use.
+    pub fn certificate_files(&self) -> CertificateFiles {
+        let mut files = self.storage_certificates.clone();
+        if self.binary_port.is_some() || self.web_port.is_some() {
+            files.add_server(&self.server);
+        }
+        if self.client_enabled {
+            files.add_client(&self.client);
+        }
+        files
+    }
+
     pub(crate) fn web_server(&self) -> ServerSettings {
         ServerSettings {
             protocols: self.web_protocols.clone(),

@@ -2,8 +2,8 @@
 
 mod storage_health;
 
-use crate::startup;
-use hulse_auto_recovery::{KnownBookies, Store, restore};
+use crate::{orphans, startup};
+use hulse_auto_recovery::{KnownBookies, PlacementPolicy, Store, restore};
 use hulse_bookkeeper_wire::recovery_keys::{RESTORE_PENDING, restore_path};
 use hulse_broker::handle::{BrokerHandle, Port};
 use hulse_broker::{
@@ -51,7 +51,8 @@ pub async fn start<F: Future<Output = ()>>(
 ) -> Result<Broker, Box<dyn Error + Send + Sync>> {
     let connected = Arc::new(sessions);
     let root = &client.ledgers_root.clone();
-    startup::wait_while(|| obstacle(&*connected, root, &settings.cluster)).await?;
+    let policy = PlacementPolicy::of_client(&client);
+    startup::wait_while(|| obstacle(&*connected, root, &settings.cluster, policy)).await?;
     let takeover = Store::new(connected.pulsar(), root).get(TAKEOVER).await?;
     settings.ledgers.excludes_pulsar = takeover.is_some();
     if takeover.is_some_and(|(value, _)| Phase::decode(&value) == Ok(Phase::Held)) {
@@ -60,13 +61,14 @@ pub async fn start<F: Future<Output = ()>>(
         );
     }
     fit_messages(&mut client, &settings);
-    settings.ledgers.default_ensemble_size = client.default_quorum.ensemble;
+    if let Some(tls) = &tls {
+        settings.tls.storage_certificates.add_client(tls);
+    }
     let cluster = &mut settings.cluster_settings;
     cluster.session_timeout = connected.session_timeout();
     cluster.ensemble_size = client.default_quorum.ensemble.into();
     cluster.ownership.waiting_requests_max = settings.topics.pending_lookups_max;
     let (metadata, bookkeeper) = (connected.pulsar(), connected.bookkeeper());
-    let quorum = client.default_quorum;
     let ledgers =
         hulse_bookkeeper_client::start_with_tls(Arc::clone(&bookkeeper), client, tls.as_ref())
             .await?;
@@ -82,14 +84,16 @@ pub async fn start<F: Future<Output = ()>>(
         watched,
         evidence.is_some(),
     ));
+    let both_stores = [store.clone(), Store::new(Arc::clone(&metadata), ROOT)];
+    let bookie_access = hulse_auto_recovery::Settings {
+        tls,
+        ..Default::default()
+    };
     let health = storage_health::Health {
         bookies: KnownBookies::watch(&store)?,
-        stores: [store, Store::new(Arc::clone(&metadata), ROOT)],
-        settings: hulse_auto_recovery::Settings {
-            tls,
-            ..Default::default()
-        },
-        quorum,
+        stores: both_stores.clone(),
+        settings: bookie_access.clone(),
+        policy,
     };
     let runtime = tokio::runtime::Handle::current();
     let stores = ClusterStores {
@@ -99,7 +103,16 @@ pub async fn start<F: Future<Output = ()>>(
         health: Arc::new(health),
         close: Box::new(move || runtime.block_on(connected.close())),
     };
-    Ok(Broker::start_in_cluster(settings, stores, start_http).await?)
+    let interval = settings.cluster_settings.orphan_scan_interval;
+    let broker = Broker::start_in_cluster(settings, stores, start_http).await?;
+    let is_leader = broker.leadership();
+    tokio::spawn(orphans::collect_continuously(
+        both_stores,
+        bookie_access,
+        interval,
+        is_leader,
+    ));
+    Ok(broker)
 }
 
 /// Lets the BookKeeper client take the broker's largest message. The limit never falls below the bookies'
@@ -110,18 +123,27 @@ pub fn fit_messages(client: &mut hulse_quorum::Settings, settings: &BrokerSettin
         .max(settings.message_size_max as usize + ENTRY_OVERHEAD_BYTES);
 }
 
-/// Why the broker cannot start yet. Without such a reason, the cluster is checked and marked.
+/// Why the broker cannot start yet. Without such a reason, the cluster is checked and marked, and the
+/// policy is published.
 async fn obstacle(
     stores: &impl MetadataSessions,
     root: &str,
     cluster: &str,
+    policy: PlacementPolicy,
 ) -> Result<Option<String>, Box<dyn Error + Send + Sync>> {
     let pulsar = Store::new(stores.pulsar(), root);
     if let Some(reason) = startup::obstacle_to_writes(&pulsar).await? {
         return Ok(Some(reason));
     }
     match check_cluster(stores.pulsar(), stores.bookkeeper(), root, cluster).await {
-        Ok(()) => Ok(None),
+        Ok(()) => {
+            let published = policy
+                .publish(&Store::new(stores.bookkeeper(), root), cluster)
+                .await;
+            Ok(published
+                .err()
+                .map(|error| format!("cannot publish the quorum: {error}")))
+        }
         Err(
             reason @ (IncompatibleCluster::Uninitialized(_)
             | IncompatibleCluster::Metadata(MetadataError::Timeout(_))),

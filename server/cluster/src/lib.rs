@@ -7,6 +7,7 @@
 pub mod broker;
 pub mod check;
 mod new_topics;
+mod orphans;
 mod reconcile;
 mod references;
 pub mod restore;

@@ -78,6 +78,12 @@ impl Reference {
         self.latest.map(|latest| Some(ledger) > latest && is_new)
     }
 
+    /// Whether the topic has listed a later ledger of entries, after which it cannot list this one.
+    pub fn has_passed(&self, ledger: i64) -> bool {
+        let [latest_of_entries, _] = self.latest;
+        Some(ledger) < latest_of_entries
+    }
+
     async fn read(pulsar: &Store, kind: Kind, path: &str) -> Result<Option<Reference>, Error> {
         let found = pulsar.get(path).await?;
         Ok(found.and_then(|(value, _)| Reference::parse(kind, path, &value)))
@@ -90,6 +96,8 @@ pub struct References {
     all: Vec<Reference>,
     /// The journal of the last conversion, until `hulse takeover finish`.
     journal: Option<i64>,
+    /// The key of a topic or cursor could not be decoded, and may refer to any ledger.
+    has_unreadable: bool,
 }
 
 /// The latest journal that the state of a takeover names.
@@ -106,7 +114,7 @@ impl References {
         let topics = below(pulsar, vec![pulsar.pulsar_path(MANAGED_LEDGERS)], 4).await?;
         let cursors = below(pulsar, topics.clone(), 1).await?;
         let schemas = below(pulsar, vec![pulsar.pulsar_path("/schemas")], 3).await?;
-        let mut references = Vec::new();
+        let (mut references, mut has_unreadable) = (Vec::new(), false);
         for (kind, paths) in [
             (Kind::Topic, topics),
             (Kind::Cursor, cursors),
@@ -114,8 +122,13 @@ impl References {
         ] {
             for batch in paths.chunks(BATCH_LEDGERS) {
                 let found = batch.iter().zip(pulsar.get_all(batch.to_vec()).await?);
-                let parsed = found.map(|(path, found)| Reference::parse(kind, path, &found?.0));
-                references.extend(parsed.flatten());
+                for (path, found) in found {
+                    let Some((value, _)) = found else { continue };
+                    match Reference::parse(kind, path, &value) {
+                        Some(reference) => references.push(reference),
+                        None => has_unreadable |= kind != Kind::Schema,
+                    }
+                }
             }
         }
         references.sort_unstable_by(|a, b| a.path.cmp(&b.path));
@@ -124,7 +137,21 @@ impl References {
         Ok(References {
             all: references,
             journal,
+            has_unreadable,
         })
+    }
+
+    /// Whether they name all ledgers that topics and cursors need. A conversion keeps others for its undoing.
+    pub fn are_conclusive(&self) -> bool {
+        !self.has_unreadable && self.journal.is_none()
+    }
+
+    /// The topic that has created a ledger with this label.
+    pub fn topic_of(&self, pulsar: &Store, label: &Label) -> Option<&Reference> {
+        let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
+        let created_ms = label.birth.log_created_ms;
+        self.get(&path)
+            .filter(|topic| created_ms > 0 && topic.created_ms == created_ms)
     }
 
     fn get(&self, path: &str) -> Option<&Reference> {

@@ -1,10 +1,12 @@
 //! `hulse cluster status`, as JSON and as text.
 
+pub mod single_loss;
+
 use hulse_auto_recovery::bookies::{Bookies, State};
 use hulse_auto_recovery::ledger::{Scan, StoredLedger};
 use hulse_auto_recovery::marks::{self, Mark};
 use hulse_auto_recovery::problems::{self, Problem};
-use hulse_auto_recovery::{Election, Error, Settings, Store, switches};
+use hulse_auto_recovery::{Election, Error, PlacementPolicy, Settings, Store, switches};
 use hulse_model::paths::cluster::{BROKERS, LEADER, PROBLEMS};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -41,8 +43,8 @@ pub async fn read(
         members.for_each(|id| *counts.entry(id).or_default() += 1);
     }
     let (known, mut bookies) = (Bookies::read(store).await?, Vec::new());
-    let ensemble_size = problems::usual_ensemble_size(store).await?;
-    let mut found = problems::blocking([store, pulsar], &known, ensemble_size).await?;
+    let policies = PlacementPolicy::read_all(store).await?;
+    let mut found = problems::blocking([store, pulsar], &known, &policies).await?;
     found.extend(problems::others(store, settings, &known).await?);
     let mut found = Vec::from_iter(found.iter().map(Problem::to_json));
     // If too few bookies are registered, every broker says so too.
@@ -153,6 +155,9 @@ pub fn lines(status: &Value) -> Vec<String> {
     }
     if marked["count"].as_u64() > Some(LEDGERS_SHOWN_MAX as u64) {
         lines.push("  ...".to_owned());
+    }
+    if let Some(losses) = status.get("singleLosses") {
+        lines.extend(single_loss::lines(losses));
     }
     let problems = items(&status["problems"]);
     lines.push(format!("problems: {}", problems.len()));

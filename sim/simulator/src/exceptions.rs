@@ -33,7 +33,7 @@ pub const OBJECT_OF_LOST_TOPIC: Known = Known::exception(
 
 pub const LEFTOVER_AFTER_RESTORE: Known = Known::exception(
     "LeftoverAfterRestore",
-    "A restore to before `takeover finish` brings back the metadata of leftover ledgers, but not the journal that lists them.",
+    "A restore to before `takeover finish` brings back the metadata of leftover ledgers, but not the journal that lists them. Or the journal is lost with its bookies.",
 );
 
 pub const MISSING_COPY_ON_APACHE: Known = Known::exception(
@@ -43,7 +43,7 @@ pub const MISSING_COPY_ON_APACHE: Known = Known::exception(
 
 pub const ORPHAN_LEDGER: Known = Known::exception(
     "OrphanLedger",
-    "A broker that ends, is fenced or loses an answer between creating a ledger and listing it leaves it, without a message. It could be another cluster's, so it stays.",
+    "A broker that ends, is fenced or loses an answer between creating a ledger and listing it leaves it, without a message. Once its topic is deleted, it could be another cluster's, so it stays.",
 );
 
 pub const ORPHAN_AFTER_RESTORE: Known = Known::exception(
@@ -53,7 +53,7 @@ pub const ORPHAN_AFTER_RESTORE: Known = Known::exception(
 
 pub const RACK_WAS_DOWN: Known = Known::exception(
     "RackWasDown",
-    "While no bookie of a further rack is usable, copies share a rack.",
+    "While no bookie of a further rack is usable, copies share a rack. They move afterwards.",
 );
 
 pub const RESTORE_LEAKS_LEDGER: Known = Known::pin(
@@ -74,16 +74,6 @@ pub const SCHEMA_DELETION_LEAKS: Known = Known::pin(
 pub const RESTORE_LEAVES_FEWER_COPIES: Known = Known::pin(
     "RestoreLeavesFewerCopies",
     "`accept-restore` takes the bookies on which it finds a newer ledger for its quorum, so the missing copies are never made.",
-);
-
-pub const REPAIR_WITHIN_ONE_RACK: Known = Known::pin(
-    "RepairWithinOneRack",
-    "While the other racks are down, auto-recovery moves all copies of an entry into one rack, for good and even if racks are enforced.",
-);
-
-pub const DECOMMISSION_BLOCKS_WRITES: Known = Known::pin(
-    "DecommissionBlocksWrites",
-    "`decommission` does not know the brokers' quorum or racks, so it removes a bookie that new ledgers need unless a ledger's size shows that.",
 );
 
 pub const HAND_BACK_READS_PAST_HOLE: Known = Known::pin(

@@ -37,6 +37,14 @@ enum Length {
     Long,
 }
 
+/// How a machine is lost.
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    Power,
+    Network,
+    Freeze,
+}
+
 /// A fault of a store or of the whole network hits the victim among others.
 async fn inject(world: &'static World, victim: &'static Machine, fault: Switch, length: Length) {
     let site = &world.sites[victim.site];
@@ -186,6 +194,9 @@ async fn cause(
         }
         Switch::BookieKills => crash(site, victim, false, length).await?,
         Switch::PowerCuts => crash(site, victim, true, length).await?,
+        Switch::MachineLosses => {
+            lose_machine(world, site, victim, sleep(longer_by(dice::millis(6000)))).await?
+        }
         Switch::BrokerPauses => {
             let (_held, process) = (victim.try_hold()?, victim.process()?);
             trace!("{} is paused", victim.name);
@@ -364,6 +375,54 @@ async fn crash(site: &Site, machine: &Machine, is_power_cut: bool, length: Lengt
         dice::pause(dice::pick(&[100, 1000, 6000])).await;
     }
     drop(held);
+    Some(())
+}
+
+/// Takes a bookie away until `end`, together with the broker that counts as on its machine. They lose their
+/// power, are cut off or freeze.
+pub async fn lose_machine(
+    world: &'static World,
+    site: &Site,
+    bookie: &Machine,
+    end: impl Future<Output = ()>,
+) -> Option<()> {
+    let brokers = site.all(Role::Broker);
+    let mut bookies = site.all(Role::Bookie).into_iter();
+    let broker = brokers[bookies.position(|other| other.name == bookie.name)? % brokers.len()];
+    let _held = [bookie.try_hold()?, broker.try_hold()?];
+    let processes = [bookie.process()?, broker.process()?];
+    let lose = async {
+        let loss = dice::pick(&[Loss::Power, Loss::Network, Loss::Freeze]);
+        trace!(
+            "the machine of {} and {} is lost: {loss:?}",
+            bookie.name, broker.name
+        );
+        match loss {
+            Loss::Power => {
+                bookie.cut_power();
+                broker.cut_power();
+                end.await;
+            }
+            Loss::Network => {
+                let lost = [bookie.host(), broker.host()];
+                let mut others = Vec::from_iter(world.machines().map(Machine::host));
+                others.extend([CLIENT_HOST, BUCKET_HOST]);
+                others.extend(site.metadata.as_ref().map(|server| server.host));
+                others.retain(|host| !lost.contains(host));
+                partition(&lost, &others, end).await;
+            }
+            Loss::Freeze => {
+                processes
+                    .iter()
+                    .for_each(|process| process.set_paused(true));
+                end.await;
+                processes
+                    .iter()
+                    .for_each(|process| process.set_paused(false));
+            }
+        }
+    };
+    risk_leases(world, site, Length::Long, lose).await;
     Some(())
 }
 

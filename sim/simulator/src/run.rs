@@ -66,6 +66,7 @@ async fn phases(world: &'static World) {
     audit::check_placement(world);
     audit::check_trimming(world).await;
     audit::check_health(world).await;
+    audit::check_machine_loss(world).await;
     audit::check_topic_list(world).await;
     audit::check_slow_link(world).await;
     audit::check_leaks(world).await;

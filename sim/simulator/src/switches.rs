@@ -68,6 +68,7 @@ switches! {
     // A seed throws the switches in this order, so one at the end changes none of its others.
     Habit { HulseClients, DamagedDeliveries }
     Feature { CountLostConnections: DeadLetters }
+    Fault { MachineLosses: Cluster }
 }
 
 impl Switch {

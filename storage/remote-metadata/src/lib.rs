@@ -30,8 +30,9 @@ mod zookeeper;
 pub use change::MAX_VALUE_BYTES;
 pub use driver::{MAX_PENDING_BYTES, MAX_PENDING_REQUESTS};
 pub use etcd::FULL;
+pub use servers::ServerState;
 pub use store::{
     ConnectError, Credentials, Options, RemoteStore, check, connect,
-    connect_with_configuration_store,
+    connect_with_configuration_store, server_states,
 };
 pub use tls::TlsOptions;

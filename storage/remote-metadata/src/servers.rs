@@ -38,6 +38,15 @@ impl Target {
     }
 }
 
+/// Whether one server of a store works.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerState {
+    /// `host:port`, with an IP address if the configured name has several.
+    pub address: String,
+    /// Whether it has opened a session, which it does only as part of a majority.
+    pub is_up: bool,
+}
+
 impl std::fmt::Display for Target {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.socket {
@@ -82,6 +91,25 @@ impl Servers {
     pub fn current(&self) -> Target {
         let targets = self.targets.borrow();
         targets[self.current.get() % targets.len()].clone()
+    }
+
+    /// All addresses, from the one in use on.
+    pub fn in_turn(&self) -> Vec<Target> {
+        let mut targets = self.all();
+        let first = self.current.get() % targets.len();
+        targets.rotate_left(first);
+        targets
+    }
+
+    pub fn select(&self, target: &Target) {
+        if let Some(index) = self
+            .targets
+            .borrow()
+            .iter()
+            .position(|other| other == target)
+        {
+            self.current.set(index);
+        }
     }
 
     /// Moves to the next address, among those that the names have now.

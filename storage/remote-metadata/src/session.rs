@@ -1,13 +1,14 @@
 //! Keeps a session alive: heartbeats, reconnects, watches, and a new session after a loss.
 
-use crate::address::Address;
+use crate::address::{Address, Provider};
 use crate::client::{Client, Link, from_server_path, to_server_path};
 use crate::connection::{Changes, Connection, Failure, KeyState, Server, SessionId};
 use crate::identity::Identity;
-use crate::servers::{Servers, Target};
+use crate::servers::{ServerState, Servers, Target};
 use crate::tls::Tls;
 use crate::{Credentials, Options};
 use futures_util::StreamExt;
+use futures_util::future::{join_all, select_all};
 use futures_util::stream::{FuturesUnordered, SelectAll};
 use hulse_metadata_store::{MetadataError, MetadataReply, Watches};
 use std::cell::{Cell, RefCell};
@@ -25,6 +26,8 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// At the start, how long the other servers may take to show their identity after the first has.
 const SURVEY_GRACE: Duration = Duration::from_secs(1);
+/// How long one etcd server has to resume a session before the next is tried as well.
+const HEAD_START: Duration = Duration::from_millis(200);
 const HEARTBEATS_PER_TIMEOUT: u32 = 10;
 
 /// How to reach one store.
@@ -149,6 +152,22 @@ impl Session {
         Ok(())
     }
 
+    /// Tries every server.
+    pub async fn server_states(&self) -> Vec<ServerState> {
+        self.servers.resolve().await;
+        let states = self
+            .servers
+            .all()
+            .into_iter()
+            .map(async |target| ServerState {
+                is_up: within(MIN_ATTEMPT_TIMEOUT, self.probe(&target))
+                    .await
+                    .is_ok(),
+                address: target.address(),
+            });
+        join_all(states).await
+    }
+
     /// Reads a server's identity in a session of its own.
     async fn probe(&self, target: &Target) -> Result<Identity, Failure> {
         let (server, timeout) = (self.server(target), self.requested_timeout);
@@ -260,16 +279,39 @@ impl Session {
         Ok(connection)
     }
 
+    /// Continues the session on the current server. A lease is not bound to one, so with etcd the others are
+    /// tried at the same time: a short session would not outlast the wait for a server that is gone.
     async fn resume(&self, id: &SessionId) -> Result<Connection, Failure> {
-        let target = self.servers.current();
-        let resumed = Connection::resume(id, self.server(&target), self.requested_timeout).await;
+        let targets = self.servers.in_turn();
+        if self.address.provider == Provider::ZooKeeper || targets.len() == 1 {
+            return self.resume_at(id, &targets[0]).await;
+        }
+        let attempts = (0..).zip(&targets).map(|(turn, target)| {
+            Box::pin(async move {
+                sleep(HEAD_START * turn).await;
+                loop {
+                    match self.resume_at(id, target).await {
+                        // During an election, every server refuses.
+                        Err(Failure::Unavailable(_)) => sleep(RETRY_DELAY).await,
+                        result => return result,
+                    }
+                }
+            })
+        });
+        let (result, winner, _) = select_all(attempts).await;
+        self.servers.select(&targets[winner]);
+        result
+    }
+
+    async fn resume_at(&self, id: &SessionId, target: &Target) -> Result<Connection, Failure> {
+        let resumed = Connection::resume(id, self.server(target), self.requested_timeout).await;
         let found = match &resumed {
             Ok(connection) => self.read_identity(connection).await?,
             // Another store does not know the session either.
-            Err(Failure::Expired) if !self.identity_paths.is_empty() => self.probe(&target).await?,
+            Err(Failure::Expired) if !self.identity_paths.is_empty() => self.probe(target).await?,
             Err(_) => return resumed,
         };
-        self.recognize(&target, found).await?;
+        self.recognize(target, found).await?;
         resumed
     }
 
@@ -358,8 +400,8 @@ impl Session {
         let session_timeout = connection.session_timeout();
         loop {
             let sent = Instant::now();
-            // Leaves part of the session timeout for another server.
-            within(session_timeout / 2, connection.heartbeat()).await?;
+            // Leaves most of the session timeout for another server.
+            within(session_timeout / 3, connection.heartbeat()).await?;
             self.deadline.set(sent + session_timeout);
             sleep_until(sent + session_timeout / HEARTBEATS_PER_TIMEOUT).await;
         }

@@ -4,6 +4,7 @@ use crate::address::Address;
 use crate::connection::Failure;
 use crate::driver::{Command, Driver, Notification};
 use crate::routing::{CONFIGURATION_PATHS, Router};
+use crate::servers::ServerState;
 use crate::session::{Access, Session};
 use crate::tls::{Tls, TlsOptions};
 use futures_util::future::{OptionFuture, join};
@@ -158,6 +159,20 @@ pub async fn connect_with_configuration_store(
         session_timeout,
         restart,
     }))
+}
+
+/// Tries each server that a URL names.
+///
+/// # Errors
+/// The URL or a TLS file is unusable.
+pub async fn server_states(url: &str, options: &Options) -> Result<Vec<ServerState>, ConnectError> {
+    let ((access, _), options) = (prepare(url, "", options)?, options.clone());
+    let (sender, states) = oneshot::channel();
+    spawn_thread("metadata-probe", async move || {
+        let session = Session::new(access, &options, watch::channel(Vec::new()).1);
+        _ = sender.send(session.server_states().await);
+    })?;
+    Ok(states.await.map_err(std::io::Error::other)?)
 }
 
 /// Checks the arguments of [`connect_with_configuration_store`] without connecting.

@@ -3,6 +3,7 @@
 //! ```text
 //! ledgers/xxxx/xxxx/xxxx/xxxx/urL%010d  BookKeeper's mark: replica: "<bookie>" ..., ctime: <milliseconds>
 //! restore                               Hulse's: the evidence of a restore that is not accepted yet
+//! placement/<cluster>                   Hulse's: the brokers' quorum and rack rule, as JSON
 //! generations/<bookie>                  Hulse's: number: <generation>, acceptance: <milliseconds>
 //! ```
 
@@ -18,6 +19,12 @@ pub const RESTORE_PENDING: &str = "the metadata store was restored from a backup
 #[must_use]
 pub fn restore_path(root: &str) -> String {
     format!("{root}/underreplication/restore")
+}
+
+/// The parent of the cookies. A bookie has one from its first start until it is decommissioned.
+#[must_use]
+pub fn cookies_path(root: &str) -> String {
+    format!("{root}/cookies")
 }
 
 /// The key of a bookie's [`StoredGeneration`].

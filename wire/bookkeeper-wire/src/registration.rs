@@ -10,6 +10,10 @@ const PROTOCOL: &str = "bookie-rpc";
 const IDENTITY: &str = "hulse.identity";
 const READ_ONLY_REASON: &str = "hulse.readOnlyReason";
 const AUTO_RECOVERY: &str = "hulse.autoRecovery";
+const CERTIFICATE_WARNING: &str = "hulse.certificateWarning";
+
+/// The read-only reason of a bookie whose disk does not complete a write or a sync.
+pub const DISK_STALLED: &str = "a write or sync of its disk hangs";
 
 /// What a bookie says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +26,8 @@ pub struct Registration {
     pub read_only_reason: Option<String>,
     /// Whether it is one of Hulse's bookies and says that it runs a replication worker.
     pub runs_auto_recovery: bool,
+    /// Says that one of its certificates has expired, or soon will.
+    pub certificate_warning: Option<String>,
 }
 
 impl Registration {
@@ -39,6 +45,7 @@ impl Registration {
             identity: property(IDENTITY),
             read_only_reason: property(READ_ONLY_REASON),
             runs_auto_recovery: property(AUTO_RECOVERY).is_some_and(|it| it == "true"),
+            certificate_warning: property(CERTIFICATE_WARNING),
         }
     }
 
@@ -60,6 +67,7 @@ impl Registration {
         let properties = [
             (IDENTITY, &self.identity),
             (READ_ONLY_REASON, &self.read_only_reason),
+            (CERTIFICATE_WARNING, &self.certificate_warning),
             (
                 AUTO_RECOVERY,
                 &self.runs_auto_recovery.then(|| "true".to_owned()),

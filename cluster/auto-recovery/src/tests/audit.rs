@@ -113,6 +113,11 @@ async fn the_periodic_check_finds_missing_entries_once_in_its_interval() {
     check.check_if_due().await.unwrap();
     assert_eq!(cluster.marked().await, [2]);
     assert_eq!(cluster.marked_bookies(2).await, ["b1".to_owned()].into());
+    let far_ahead = [8].into_iter().chain(hulse_model::varint::encode(1 << 50));
+    let path = "/ledgers/underreplication/checkallledgersctime";
+    cluster.keys.set(path, Some(far_ahead.collect()));
+    check.check_if_due().await.unwrap();
+    assert_eq!(cluster.marked().await, [2, 3]);
 }
 
 #[tokio::test]

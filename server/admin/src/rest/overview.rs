@@ -79,6 +79,9 @@ async fn overview(
     let mut overview = overview?;
     let problems = problems.into_iter().flat_map(serde_json::from_value);
     overview.problems.extend(problems);
+    if namespace.is_none() {
+        overview.problems.extend(broker.self_check().problems());
+    }
     // The route's permission does not cover a dead-letter topic in another namespace.
     let is_visible = |topic: &TopicName| {
         if namespace.is_none_or(|it| it == topic.namespace()) {

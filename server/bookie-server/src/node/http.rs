@@ -100,6 +100,10 @@ fn metrics(handle: &Handle, status: &Status) -> String {
     let own = [
         ("hulse_bookie_registered", is_registered),
         (
+            "hulse_expiring_credentials",
+            load(&status.expiring_certificates),
+        ),
+        (
             "hulse_bookie_collected_ledgers_total",
             load(&status.collected_ledgers),
         ),

@@ -10,6 +10,8 @@ use hulse_auto_recovery::{Changes, Error, Store};
 use hulse_bookkeeper_wire::registration::{self, Address};
 use hulse_metadata_store::{Expect, KeyKind};
 use hulse_model::paths::ledgers::{read_only_bookies, writable_bookies};
+use hulse_util::expiry;
+use hulse_util::tls::CertificateFiles;
 
 use super::cookie::{Cookie, Mismatch};
 use super::{Ending, NodeSettings, Status};
@@ -28,6 +30,7 @@ pub(super) struct Registration {
     address: Address,
     identity: String,
     runs_auto_recovery: bool,
+    certificates: CertificateFiles,
     /// The key of a writable bookie, and that of a read-only one.
     paths: [String; 2],
     decommissioning_path: String,
@@ -47,7 +50,15 @@ impl Registration {
         let paths = paths(store, id);
         let decommissioning_path = decommissioning_path(store, id);
         let others = [decommissioning_path.clone(), cookie_path(store, id)];
+        let mut certificates = CertificateFiles::default();
+        if let Some(tls) = &settings.server.tls {
+            certificates.add_server(tls);
+        }
+        if let Some(tls) = &settings.recovery.tls {
+            certificates.add_client(tls);
+        }
         Ok(Registration {
+            certificates,
             store: store.clone(),
             cookie: Arc::clone(cookie),
             handle: handle.clone(),
@@ -97,6 +108,8 @@ impl Registration {
     }
 
     async fn refresh(&self) -> Result<Result<(), Mismatch>, Error> {
+        let warnings = self.certificates.warnings(expiry::now());
+        (self.status.expiring_certificates).store(warnings.len() as u64, Ordering::Relaxed);
         // Decommissioning deletes the cookie before this key, so read them in the other order.
         let is_leaving = self.store.get(&self.decommissioning_path).await?.is_some();
         if let Err(mismatch) = self.cookie.stored_version().await? {
@@ -123,6 +136,7 @@ impl Registration {
             identity: Some(self.identity.clone()),
             read_only_reason: reason.clone(),
             runs_auto_recovery: self.runs_auto_recovery,
+            certificate_warning: warnings.into_iter().next(),
         };
         let (value, kind) = (value.encode(), KeyKind::Ephemeral);
         let mut found = self

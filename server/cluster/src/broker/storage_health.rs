@@ -3,9 +3,10 @@
 use super::MetadataSessions;
 use hulse_auto_recovery::bookies::Bookies;
 use hulse_auto_recovery::problems::{self, Problem};
-use hulse_auto_recovery::{Changes, Error, KnownBookies, Settings, Store, restore};
+use hulse_auto_recovery::{
+    Changes, Error, KnownBookies, PlacementPolicy, Settings, Store, restore,
+};
 use hulse_broker::StorageHealth;
-use hulse_model::ledger::Quorum;
 use serde_json::Value;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ pub struct Health {
     pub bookies: KnownBookies,
     /// How to reach the bookies.
     pub settings: Settings,
-    /// That of a topic without a policy.
-    pub quorum: Quorum,
+    /// What this broker needs for a new ledger.
+    pub policy: PlacementPolicy,
 }
 
 impl Health {
@@ -35,14 +36,8 @@ impl Health {
             true => Arc::new(Bookies::read(store).await?),
             false => self.bookies.get().await?,
         };
-        let Quorum {
-            ensemble,
-            write,
-            ack,
-        } = self.quorum;
-        let mut found = problems::blocking([store, pulsar], &bookies, ensemble as usize).await?;
-        // An ack quorum goes on without the rest of its write quorum.
-        let needed = (ensemble - write + ack) as usize;
+        let mut found = problems::blocking([store, pulsar], &bookies, &[self.policy]).await?;
+        let needed = self.policy.working_bookies_min();
         if found.is_empty() {
             found.extend(problems::of_connections(store, &self.settings, &bookies, needed).await?);
         }

@@ -1,7 +1,7 @@
 //! Every ledger that a cluster has had is compared with the configured quorum and racks.
 //! `hulse cluster check` cannot do that, because it believes each ledger's own metadata.
 
-use crate::deployment::stored_keys::Ledger;
+use crate::deployment::stored_keys::{self, Ledger};
 use crate::deployment::{Role, Site, StoreHistory, Write, enforces_racks, quorum};
 use crate::exceptions;
 use crate::outcome;
@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Faults under which a running, registered bookie can seem to have failed.
-const HIDING_FAULTS: [Switch; 11] = [
+const HIDING_FAULTS: [Switch; 12] = [
+    MachineLosses,
     SlowLink,
     ConnectionResets,
     NetworkPartitions,
@@ -69,6 +70,24 @@ pub fn check_placement(world: &World) {
             audit.check_writes();
         });
     }
+}
+
+/// Fails with a ledger whose copies could be on more racks.
+pub(super) fn check_spread(world: &World, site: &Site) -> Result<(), String> {
+    if !world.has(Racks) {
+        return Ok(());
+    }
+    let mut bookies = site.all(Role::Bookie);
+    bookies.retain(|bookie| !bookie.is_retired());
+    let racks = site.count_racks(&world.plan, bookies.iter().map(|bookie| &bookie.name));
+    for ledger in stored_keys::ledgers(&site.metadata_keys()) {
+        for ensemble in ledger.ensembles() {
+            if site.count_racks(&world.plan, ensemble) < racks.min(ensemble.len()) {
+                return Err(format!("{ledger} stays on {ensemble:?}"));
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Audit<'_> {
@@ -148,13 +167,10 @@ impl Audit<'_> {
             .find(|bookie| self.was_usable(&bookie.name, write.at));
         let spans_racks = (self.site).spans_racks(self.plan, ensemble, ledger.quorum().write);
         let is_forbidden = enforces_racks(self.plan) && !spans_racks;
-        let has_returned = bookies.iter().any(|bookie| !bookie.is_retired());
         let known = match chooser {
             _ if usable.is_some() => None,
-            Chooser::Repair if is_forbidden || has_returned && !spans_racks => {
-                Some(exceptions::REPAIR_WITHIN_ONE_RACK)
-            }
-            _ if is_forbidden => None,
+            // A repair prefers a copy in the same rack to none. `check_spread` sees that it moves.
+            Chooser::Writer if is_forbidden => None,
             _ => Some(exceptions::RACK_WAS_DOWN),
         };
         let text = format!(

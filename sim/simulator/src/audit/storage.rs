@@ -1,7 +1,7 @@
 //! After the faults, every copy is intact and nothing leaks. The check reads the stores, because a
 //! request would load a topic and so do a broker's work for it.
 
-use super::{orphans, stuck, takeover};
+use super::{orphans, placement, stuck, takeover};
 use crate::client::admin::call;
 use crate::deployment::{Site, StoreHistory, Write, stored_keys};
 use crate::operator::{self, NAMESPACE};
@@ -27,6 +27,10 @@ pub async fn check_leaks(world: &'static World) {
         let is_intact = async || operator::check_copies(world, site).await;
         if let Err(error) = eventually(SECONDS, is_intact).await {
             stuck(world, "copies are missing", error).await;
+        }
+        let is_spread = async || placement::check_spread(world, site);
+        if let Err(error) = eventually(SECONDS, is_spread).await {
+            stuck(world, "copies share a rack", error).await;
         }
     }
     // The edge broker is the last site, and would use the topics of the first again.

@@ -43,7 +43,16 @@ impl Site {
         write_sets(ensemble, write).all(|set| self.count_racks(plan, set) >= RACKS_MIN)
     }
 
-    /// Whether these bookies are enough for a new ledger.
+    /// Whether topics go on with these bookies, while a further one is absent.
+    pub fn can_write_without_one(&self, plan: &Plan, bookies: &[String]) -> bool {
+        let quorum = quorum(plan);
+        let has_ack_quorum = quorum.ack < quorum.write
+            && bookies.len() >= quorum.ack as usize
+            && (!enforces_racks(plan) || self.count_racks(plan, bookies) >= RACKS_MIN);
+        has_ack_quorum || self.can_place_ledger(plan, bookies)
+    }
+
+    /// Whether these bookies are enough for a new ledger with all its copies.
     pub fn can_place_ledger(&self, plan: &Plan, bookies: &[String]) -> bool {
         let quorum = quorum(plan);
         // In a striped ensemble of three, any two bookies form a write quorum.

@@ -68,6 +68,7 @@ pub fn broker(plan: &Plan, sites: &[Site], machine: &Machine) -> BrokerSettings 
         allows_forced_namespace_deletion: true,
         ..BrokerSettings::default()
     };
+    all.cluster_settings.orphan_scan_interval = 10 * SECOND;
     all.cluster_settings.ownership.load.reports_per_interval = plan.choose("load reports", &[1, 5]);
     all.backlog_quota.check_interval = SECOND;
     all.replication.window_bytes = plan.limit("replication window", 2 * KIB, 8192 * KIB).into();
@@ -193,6 +194,7 @@ pub fn bookie(plan: &Plan, machine: &Machine) -> NodeSettings {
             frame_bytes_max: segment_bytes as usize / 4,
             reader_threads: 1,
             disk_check_interval: SECOND,
+            stall_timeout: 2 * SECOND,
             ..Default::default()
         },
         gc_interval: plan.choose("garbage collection", &[4, 20]) * SECOND,

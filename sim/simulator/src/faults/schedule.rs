@@ -92,6 +92,7 @@ fn brief_pause_millis(world: &World, fault: Switch) -> Option<usize> {
         | Switch::PartialWrites
         | Switch::Latency
         | Switch::SlowLink
+        | Switch::MachineLosses
         | Switch::BitFlips => return None,
         Switch::BrokerKills | Switch::BookieKills | Switch::PowerCuts => 20,
         Switch::ConnectionResets | Switch::StaleHostNames | Switch::FullDisks => 5,
@@ -132,9 +133,10 @@ fn choose_victim(site: &Site, fault: Switch) -> Option<&Machine> {
         | Switch::SlowLink
         | Switch::BrokerKills
         | Switch::BrokerPauses => site.all(Role::Broker),
-        Switch::BookieKills | Switch::UnreachableBookies | Switch::StaleHostNames => {
-            site.all(Role::Bookie)
-        }
+        Switch::BookieKills
+        | Switch::UnreachableBookies
+        | Switch::StaleHostNames
+        | Switch::MachineLosses => site.all(Role::Bookie),
         Switch::DiskStalls | Switch::FullDisks | Switch::BitFlips => super::with_disks(site),
         _ => Vec::from_iter(&site.machines),
     };

@@ -3,10 +3,9 @@
 use super::servers::{REPAIR_SECONDS, begin_damage};
 use crate::deployment::{Machine, Role, Site, quorum, stored_keys};
 use crate::world::{World, eventually};
-use crate::{dice, exceptions, faults, outcome};
+use crate::{dice, faults, outcome};
 use hulse_auto_recovery::decommission;
 use hulse_model::paths::ledgers::ROOT;
-use hulse_sim_io::SimDisk;
 use std::collections::BTreeSet;
 
 /// How long the operator repeats the command for a bookie that the cluster can spare.
@@ -52,10 +51,7 @@ pub async fn remove(world: &'static World, site: &Site, bookie: &Machine) -> Opt
     if is_needed {
         let others = others(site, bookie);
         let text = format!("{} is removed, and only {others:?} are left", bookie.name);
-        let known = Some(exceptions::DECOMMISSION_BLOCKS_WRITES);
-        outcome::violated("needed bookie decommissioned", text, known);
-        bookie.replace_disk(SimDisk::new());
-        bookie.reinstate();
+        outcome::fail("needed bookie decommissioned", text);
     }
     Some(())
 }

@@ -23,8 +23,12 @@ pub(super) async fn check(channel: &Channel) -> Result<(), Failure> {
         }
         [3, 5, 0..3, ..] => "can lose writes in a crash, and refuses deletions when it is full",
         [3, 4, 0..23, ..] | [3, 5, 0..7, ..] => "refuses deletions when it is full",
+        [3, 4, 0..42, ..] | [3, 5, 0..28, ..] | [3, 6, 0..9, ..] => {
+            "can answer with stale data after a pause or a change of its leader"
+        }
         _ => return Ok(()),
     };
-    WARNING.call_once(|| tracing::warn!("etcd {version} {fault}: use 3.4.23, or 3.5.7 or later"));
+    WARNING
+        .call_once(|| tracing::warn!("etcd {version} {fault}: use 3.4.42, 3.5.28, 3.6.9 or later"));
     Ok(())
 }
