@@ -1,4 +1,6 @@
-//! `hulse cluster`: operations on a cluster's metadata store. They need no running broker.
+//! `hulse cluster`: the set-up of a cluster, and operations on its metadata store. They need no running broker.
+
+mod generate;
 
 use crate::config::bookie::{self as config, BookieConfig};
 use crate::config::{ConfigErrors, Origin, StoreSettings};
@@ -23,7 +25,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Args)]
 pub struct ClusterArguments {
     #[command(subcommand)]
-    command: ClusterCommand,
+    command: Command,
     /// The brokers' metadata store: zk:HOST:PORT or etcd:http://HOST:PORT. Also the bookies',
     /// unless metadataServiceUri or zkServers is set
     #[arg(long, global = true, value_name = "URL")]
@@ -37,8 +39,18 @@ pub struct ClusterArguments {
 }
 
 #[derive(Subcommand)]
+enum Command {
+    /// Write the settings, certificates, credentials and systemd units for three or more machines. Run it
+    /// again to add a machine or to renew the certificates
+    Generate(generate::GenerateArguments),
+    #[command(flatten)]
+    OnStore(ClusterCommand),
+}
+
+#[derive(Subcommand)]
 enum ClusterCommand {
-    /// Show the brokers, the bookies, the under-replicated ledgers and any problems
+    /// Show the brokers, the bookies, the under-replicated ledgers, the single losses that would
+    /// stop writes or lose data, and any problems
     Status {
         /// Print JSON
         #[arg(long)]
@@ -147,12 +159,31 @@ fn print(output: Output) -> ExitCode {
 
 /// Runs the command.
 pub fn run(arguments: &ClusterArguments) -> ExitCode {
+    let names_store = arguments.metadata_store.is_some()
+        || arguments.config.is_some()
+        || !arguments.sets.is_empty();
+    let command = match &arguments.command {
+        Command::OnStore(command) => command,
+        Command::Generate(_) if names_store => {
+            return exit::with_error(
+                exit::USAGE,
+                &"generate takes no --metadata-store, --config or --set; edit the files that it writes",
+            );
+        }
+        Command::Generate(arguments) => {
+            return match generate::run(arguments) {
+                Ok(lines) => exit::print_lines(&lines),
+                Err(error) => exit::with_error(exit::FAILED, &error),
+            };
+        }
+    };
     let config = match read_config(arguments) {
         Ok(config) => config,
         Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };
     let runtime = server::runtime().map_err(Into::into);
-    match runtime.and_then(|runtime| runtime.block_on(connect_and_run(arguments, &config))) {
+    match runtime.and_then(|runtime| runtime.block_on(connect_and_run(command, arguments, &config)))
+    {
         Ok(output) => print(output),
         Err(error) => exit::with_error(exit::FAILED, &error),
     }
@@ -178,6 +209,7 @@ fn read_config(arguments: &ClusterArguments) -> Result<BookieConfig, ConfigError
 }
 
 async fn connect_and_run(
+    command: &ClusterCommand,
     arguments: &ClusterArguments,
     config: &BookieConfig,
 ) -> Result<Output, Box<dyn Error>> {
@@ -189,11 +221,11 @@ async fn connect_and_run(
     let store = Store::new(stores.bookkeeper(), &settings.bookkeeper.ledgers_root);
     let brokers = Store::new(stores.pulsar(), hulse_model::paths::ledgers::ROOT);
     let result = async {
-        if let ClusterCommand::InstanceId { create: true } = arguments.command {
+        if let ClusterCommand::InstanceId { create: true } = command {
             let instance = uuid::Uuid::new_v4().to_string();
             initialize_bookkeeper(stores.bookkeeper(), store.root(), &instance).await?;
         }
-        execute(&arguments.command, &store, &brokers, config).await
+        execute(command, &store, &brokers, config, &settings).await
     };
     let result = result.await;
     stores.close().await;
@@ -205,12 +237,21 @@ async fn execute(
     store: &Store,
     brokers: &Store,
     config: &BookieConfig,
+    stores: &StoreSettings,
 ) -> Result<Output, hulse_auto_recovery::Error> {
     let instance = hulse_auto_recovery::instance_id(store).await?;
     hulse_auto_recovery::check_layout(store).await?;
     let line = match command {
         ClusterCommand::Status { json, ledgers } => {
-            let status = status::read(store, brokers, &config.recovery, *ledgers).await?;
+            let (status, servers) = tokio::join!(
+                status::read(store, brokers, &config.recovery, *ledgers),
+                MetadataStores::server_states(stores),
+            );
+            let servers =
+                servers.map_err(|error| hulse_auto_recovery::Error::Failed(error.to_string()))?;
+            let mut status = status?;
+            status["singleLosses"] =
+                status::single_loss::read([store, brokers], &servers, *ledgers).await?;
             return Ok(match json {
                 true => Output::Json(status),
                 false => Output::Lines(status::lines(&status)),

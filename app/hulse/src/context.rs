@@ -94,7 +94,7 @@ impl Context {
         self.values.insert(key.to_owned(), value.into());
     }
 
-    fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let line = |(key, value): (&String, &String)| {
             let value = value.replace('\\', r"\\").replace('\n', r"\n");
             format!("{key}={}\n", value.replace('\r', r"\r"))

@@ -4,6 +4,8 @@ use crate::connection_options::{ConnectionOptions, variable};
 use crate::context::{BROKER_URL, Context, WEB_URL};
 use crate::http_client::{HttpError, WebClient, runtime};
 use clap::Args;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use hulse_connection::ConnectionSettings;
 use hulse_connection::named_broker::{NamedBroker, is_local, split_port};
 
@@ -103,9 +105,42 @@ fn is_same(saved: Option<&str>, url: &str) -> bool {
     saved.is_some_and(|saved| saved.trim_end_matches('/') == url.trim_end_matches('/'))
 }
 
-/// The HTTP URL of the broker behind a binary one. Any other URL stays as it is. A wrong guess could
-/// send a deletion to another broker of that host.
-pub async fn find_web_url(Endpoint { url, options }: &Endpoint) -> Result<String, HttpError> {
+/// The URL of the host that answers first, if the URL lists several. They are asked at once, since a
+/// machine that is gone does not even refuse.
+async fn choose_host(Endpoint { url, options }: &Endpoint) -> Result<String, HttpError> {
+    let Some((scheme, hosts)) = url.split_once("://") else {
+        return Ok(url.clone());
+    };
+    let is_list = hosts.contains(',') && !hosts.trim_end_matches('/').contains(['/', '?', '@']);
+    if !is_list {
+        return Ok(url.clone());
+    }
+    let tls = options.settings(url).map_err(HttpError::Options)?.tls;
+    let named = &NamedBroker::new(url, &tls).map_err(|_| HttpError::Url(url.clone()))?;
+    let mut answers = FuturesUnordered::new();
+    for address in named.addresses() {
+        answers.push(async move { (address, named.describe(address).await) });
+    }
+    // Apache Pulsar describes itself as little as a host that times out, so it is the second choice.
+    let mut undescribed = None;
+    while let Some((address, description)) = answers.next().await {
+        match description {
+            Some(description) if description.id.is_some() => {
+                return Ok(format!("{scheme}://{address}"));
+            }
+            Some(_) => undescribed = undescribed.or(Some(address)),
+            None => {}
+        }
+    }
+    // If none answers, the request to the first one says why.
+    let address = undescribed.unwrap_or(&named.addresses()[0]);
+    Ok(format!("{scheme}://{address}"))
+}
+
+/// The HTTP URL of one broker of the endpoint. For a binary URL it is that of the broker behind it. A
+/// wrong guess could send a deletion to another broker of that host.
+pub async fn find_web_url(endpoint: &Endpoint) -> Result<String, HttpError> {
+    let (url, options) = (&choose_host(endpoint).await?, &endpoint.options);
     let is_its = |[(scheme, _), _]: &[(&str, u16); 2]| url.starts_with(&format!("{scheme}://"));
     let Some([(scheme, standard), (web_scheme, web_standard)]) =
         STANDARD_PORTS.into_iter().find(is_its)

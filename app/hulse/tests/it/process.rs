@@ -22,6 +22,7 @@ mod everyday_commands;
 mod fault_proxy;
 mod filters;
 mod formats;
+mod generate;
 mod http_endpoints;
 mod interrupts;
 mod lag;

@@ -76,6 +76,21 @@ fn an_advertised_address_that_leads_to_another_broker_is_an_error() {
 }
 
 #[test]
+fn a_url_with_several_hosts_works_while_the_first_hangs() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let hung = TcpListener::bind("127.0.0.1:0").unwrap();
+    let hung = hung.local_addr().unwrap();
+    for (topic, url) in [
+        ("t", format!("http://{hung},{}", broker.web)),
+        ("u", format!("pulsar://{hung},{}", broker.binary)),
+    ] {
+        text(run(&mut hulse(&["topics", "create", topic, "--url", &url])));
+        assert_eq!(broker.get(&format!("{TOPICS}/{topic}/stats")).0, 200);
+    }
+}
+
+#[test]
 fn a_redirect_to_another_broker_is_not_followed_and_an_error_names_its_address() {
     let folder = tempfile::tempdir().unwrap();
     let other = Broker::start(folder.path(), &[]);
