@@ -41,7 +41,7 @@ service:
   annotations: {}
 
 etcd:
-  image: quay.io/coreos/etcd:v3.5.21
+  image: quay.io/coreos/etcd:v3.5.36
   # Cannot be changed after the installation.
   replicas: 3
   # How long old revisions are kept.
@@ -53,7 +53,7 @@ etcd:
   resources: {}
 
 bookie:
-  # At least the ensemble size; one more keeps new ledgers possible while a bookie is down.
+  # At least the ensemble size, which survives the loss of one. With one more, a lost copy is restored at once.
   # Decommission the last bookie before lowering this.
   replicas: 4
   # Can be raised if the storage class allows volume expansion, and so can etcd's.
@@ -63,6 +63,7 @@ bookie:
   # Keys of bookkeeper.conf.
   settings:
     lostBookieRecoveryDelay: 120
+    zkTimeout: 10000
   # Further entries of the container's env and volumeMounts and of the pod's volumes.
   env: []
   volumeMounts: []
@@ -75,6 +76,8 @@ broker:
   resources: {}
   # Keys of broker.conf.
   settings:
+    # The topics of a lost broker move after this time. A longer stall of the store unloads all topics.
+    metadataStoreSessionTimeoutMillis: 3000
     managedLedgerDefaultEnsembleSize: 3
     managedLedgerDefaultWriteQuorum: 3
     managedLedgerDefaultAckQuorum: 2

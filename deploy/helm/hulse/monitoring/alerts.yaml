@@ -53,6 +53,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One write in 100 takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+      - alert: HulseCredentialsExpiring
+        expr: hulse_expiring_credentials > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate or token of {{ $labels.instance }} has expired, or soon will"
+      - alert: HulseClockJumped
+        expr: hulse_clock_jump_seconds > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of broker {{ $labels.instance }} has jumped by {{ $value | humanizeDuration }}"
   - name: hulse-topics
     rules:
       - alert: HulseSubscriptionStalled
@@ -111,6 +122,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Bookie {{ $labels.instance }} takes no new entries"
+      - alert: HulseBookieDiskStalled
+        expr: hulse_bookie_disk_stalled == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of bookie {{ $labels.instance }} does not finish a sync"
       - alert: HulseBookieDiskLow
         expr: hulse_bookie_disk_free_bytes / hulse_bookie_disk_total_bytes < 0.15
         for: 5m

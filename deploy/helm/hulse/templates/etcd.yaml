@@ -22,6 +22,8 @@
             - --initial-advertise-peer-urls=http://$(POD_NAME).{{ $domain }}:2380
             - --initial-cluster={{ join "," $members }}
             - --initial-cluster-token={{ $name }}
+            - --election-timeout=500
+            - --heartbeat-interval=50
             {{- /* `helm upgrade --reuse-values` leaves out the defaults of newer values. */}}
             - --auto-compaction-retention={{ dig "compactionRetention" "1h" .Values.etcd }}
             - --quota-backend-bytes={{ .Values.etcd.quotaBytes | default 2147483648 | int64 }}

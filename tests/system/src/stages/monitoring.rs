@@ -6,11 +6,11 @@ mod prometheus;
 use crate::support::broker::Broker;
 use crate::support::cluster::{Cluster, initialize};
 use anyhow::{Context, Result, ensure};
-use hulse_test_servers::{Metadata, MetadataKind, free_port};
+use hulse_test_servers::{Metadata, MetadataKind, Process, free_port};
 use prometheus::{Prometheus, items, read_yaml};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use xtask::prepare;
 use xtask::report::Report;
 use xtask::run::{LONG_TIMEOUT, run_checked};
@@ -48,6 +48,8 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
         system.use_without_alerts()?;
         system.cause_topic_alerts()?;
         system.check_queries(workspace)?;
+        system.expire_token()?;
+        system.stall_disk()?;
         system.cause_server_alerts()
     });
 }
@@ -59,6 +61,15 @@ struct System {
     /// Of the standalone broker and of the cluster.
     urls: [String; 2],
     data: PathBuf,
+    /// The own token of the cluster's broker.
+    token: PathBuf,
+}
+
+fn write_token(path: &Path, seconds_left: i64) -> Result<()> {
+    let claims = json!({"sub": "broker", "exp": hulse_util::expiry::now() + seconds_left});
+    let key = jsonwebtoken::EncodingKey::from_secret(b"nobody verifies it, but it has 32 bytes")?;
+    let token = jsonwebtoken::encode(&jsonwebtoken::Header::default(), &claims, &key)?;
+    Ok(std::fs::write(path, token)?)
 }
 
 impl System {
@@ -80,7 +91,17 @@ impl System {
             bookie_targets.push(format!("127.0.0.1:{port}"));
         }
         let mut cluster = Cluster::new(hulse, metadata, bookies);
-        cluster.start_brokers(1, &["metadataStoreSessionTimeoutMillis=10000"])?;
+        let token = scratch.join("broker.jwt");
+        write_token(&token, 86_400 * 365)?;
+        let settings = [
+            "metadataStoreSessionTimeoutMillis=10000",
+            "brokerClientAuthenticationPlugin=org.apache.pulsar.client.impl.auth.AuthenticationToken",
+            &format!(
+                "brokerClientAuthenticationParameters=file://{}",
+                token.display()
+            ),
+        ];
+        cluster.start_brokers(1, &settings)?;
         let urls = [standalone.http.clone(), cluster.brokers[0].http.clone()];
         let brokers = urls.iter().map(|it| it.replace("http://", "")).collect();
         let directories = (&*workspace.root.join("deploy"), &*scratch);
@@ -90,6 +111,7 @@ impl System {
             standalone: Some(standalone),
             urls,
             data,
+            token,
         })
     }
 
@@ -190,6 +212,57 @@ impl System {
             (self.prometheus).expect_data(&query.replace("[2m]", "[5s]"))?;
         }
         Ok(())
+    }
+
+    /// The alert fires, and both the status and the health details name the problem.
+    fn expect_problem(&self, alert: &str, kind: &str) -> Result<()> {
+        self.prometheus.expect_alerts(&[alert], true)?;
+        let mut status = Command::new(&self.cluster.hulse);
+        status.args(["cluster", "status", "--json", "--metadata-store"]);
+        status.arg(self.cluster.metadata.url());
+        let mut health = Command::new("curl");
+        health.args(["--silent", "--noproxy", "*"]);
+        health.arg(format!(
+            "{}/admin/v2/brokers/health?details=true",
+            self.urls[1]
+        ));
+        for mut command in [status, health] {
+            crate::support::eventually(|| {
+                let text = run_checked(&mut command, LONG_TIMEOUT)?;
+                ensure!(text.contains(kind), "{kind} is not in {text}");
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn expire_token(&self) -> Result<()> {
+        write_token(&self.token, -1)?;
+        self.expect_problem("HulseCredentialsExpiring", "credentialsExpiring")?;
+        write_token(&self.token, 86_400 * 365)?;
+        (self.prometheus).expect_alerts(&["HulseCredentialsExpiring"], false)
+    }
+
+    fn stall_disk(&self) -> Result<()> {
+        let mut strace = Command::new("strace");
+        strace.args([
+            "-f",
+            "-qq",
+            "-o",
+            "/dev/null",
+            "-e",
+            "trace=fsync,fdatasync",
+        ]);
+        strace.args(["-e", "inject=fsync,fdatasync:delay_enter=300s", "-p"]);
+        let strace = Process::spawn(strace.arg(self.cluster.bookies[0].pid().to_string()))?;
+        let mut produce = Command::new(&self.cluster.hulse);
+        produce.args(["produce", "t", "-m", "m", "-n", "9"]);
+        let _producer =
+            Process::spawn(produce.args(["--url", &self.urls[1]]).stdout(Stdio::null()))?;
+        self.expect_problem("HulseBookieDiskStalled", "bookieDiskStalled")?;
+        drop(strace);
+        let alerts = ["HulseBookieDiskStalled", "HulseWritesBlocked"];
+        self.prometheus.expect_alerts(&alerts, false)
     }
 
     fn cause_server_alerts(&mut self) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Runs `deploy/compose.yaml`.
 
 use super::podman::{Podman, beside, consume, produce};
+use crate::support::eventually;
 use anyhow::Result;
 use xtask::prepare;
 use xtask::run::{LONG_TIMEOUT, run_checked};
@@ -53,16 +54,25 @@ pub fn run(workspace: &Workspace, podman: &Podman) -> Result<()> {
     // A subscription keeps the next messages.
     produce(on_host, "first")?;
     consume(inside, "first")?;
+    for lost in ["etcd-1", "bookie-2"] {
+        podman.run(&format!("podman stop --time=0 hulse-{lost}-1"))?;
+        // The topic then needs a new ledger.
+        eventually(|| inside("namespaces unload public/default"))?;
+        produce(inside, lost)?;
+        consume(inside, lost)?;
+        podman.run(&format!("podman start hulse-{lost}-1"))?;
+    }
+    up()?;
     produce(inside, "second")?;
     compose("stop broker-1 broker-2")?;
     // As when the machine shuts down. Docker allows ten seconds.
-    podman.run("podman kill --signal=STOP hulse-etcd-1-1")?;
+    podman.run("podman kill --signal=STOP hulse-etcd-1-1 hulse-etcd-2-1")?;
     let bookies = ["hulse-bookie-1-1", "hulse-bookie-2-1", "hulse-bookie-3-1"];
     podman.run(&format!("podman stop --time=10 {}", bookies.join(" ")))?;
     bookies
         .iter()
         .try_for_each(|it| podman.require_clean_exit(it))?;
-    podman.run("podman kill --signal=CONT hulse-etcd-1-1")?;
+    podman.run("podman kill --signal=CONT hulse-etcd-1-1 hulse-etcd-2-1")?;
     compose("down")?;
     up()?;
     consume(on_host, "second")?;

@@ -1,7 +1,7 @@
 //! A Kubernetes API server with its controllers. In place of a kubelet, [`Kubernetes::sync`] runs the pods in
 //! Podman.
 
-use super::podman::{Podman, etcd_program};
+use super::podman::Podman;
 use crate::stages::deploy::{items, text, texts};
 use crate::support::eventually;
 use anyhow::{Result, bail};
@@ -60,7 +60,7 @@ impl<'a> Kubernetes<'a> {
             kubectl: prepare::kubernetes_tool("kubectl")?,
             servers: Vec::new(),
         };
-        it.spawn(etcd_program()?, "--listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")?;
+        it.spawn(prepare::etcd_program()?, "--listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")?;
         it.spawn(
             prepare::kubernetes_tool("kube-apiserver")?,
             &format!(

@@ -138,7 +138,7 @@ impl Podman {
         )?)?;
         let context = self.directory().join("etcd-image");
         std::fs::create_dir(&context)?;
-        std::fs::copy(etcd_program()?, context.join("etcd"))?;
+        std::fs::copy(prepare::etcd_program()?, context.join("etcd"))?;
         std::fs::write(
             context.join("Containerfile"),
             format!("FROM {IMAGE}\nCOPY etcd /usr/bin/\nUSER 0\n"),
@@ -254,15 +254,6 @@ impl Container<'_> {
         podman.arg("--rootfs").arg(&self.root).args(words);
         podman
     }
-}
-
-pub fn etcd_program() -> Result<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let unpacked = prepare::cache()?.join("etcd-server/usr/bin/etcd");
-    Ok(std::env::split_paths(&path)
-        .map(|it| it.join("etcd"))
-        .find(|it| it.exists())
-        .unwrap_or(unpacked))
 }
 
 /// Calls `step` again and again while `work` runs. The first error of `step` ends that.
