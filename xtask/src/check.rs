@@ -121,8 +121,9 @@ pub fn package(workspace: &Workspace, options: &[&str]) -> Result<()> {
 }
 
 /// The shell scripts that shellcheck lints, as shell patterns.
-const SHELL_SCRIPTS: &str =
-    ".ci/run oracle/cluster xtask/packaging/image/* xtask/packaging/deb/p* xtask/src/dist/pgo-cc";
+const SHELL_SCRIPTS: &str = ".ci/run oracle/cluster xtask/packaging/image/* xtask/packaging/deb/p* \
+     deploy/*.sh xtask/src/dist/pgo-cc app/hulse/src/cluster/generate/templates/*.sh \
+     tests/system/src/support/machines/boot tests/system/src/support/machines/s*";
 
 fn lint_shell_scripts(workspace: &Workspace, report: &mut Report) {
     if !is_installed("shellcheck") {

@@ -9,15 +9,24 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-/// Small programs that the stages run. Each is in the Debian package of the same name.
-const SYSTEM_TOOLS: [&str; 5] = ["bc", "chromium", "curl", "shellcheck", "strace"];
+/// Small programs that the stages run, with their Debian packages.
+const SYSTEM_TOOLS: [(&str, &str); 7] = [
+    ("bc", "bc"),
+    ("chromium", "chromium"),
+    ("curl", "curl"),
+    ("ip", "iproute2"),
+    ("openssl", "openssl"),
+    ("shellcheck", "shellcheck"),
+    ("strace", "strace"),
+];
 
 /// Installs the missing system tools with apt-get. That requires root, as in a CI container; without
 /// it, the stages that need a missing tool are reported as skipped.
 pub fn install_system_tools() {
     let missing: Vec<&str> = SYSTEM_TOOLS
         .into_iter()
-        .filter(|tool| !is_installed(tool))
+        .filter(|(program, _)| !is_installed(program))
+        .map(|(_, package)| package)
         .collect();
     if missing.is_empty() || !is_installed("apt-get") {
         return;
@@ -47,6 +56,15 @@ pub fn etcd() -> Result<()> {
     }
     unpack("etcd-server")
         .context("etcd is not on the PATH, and Debian's etcd-server could not be downloaded")
+}
+
+/// The path of Debian's `etcd`.
+pub fn etcd_program() -> Result<PathBuf> {
+    let unpacked = cache()?.join("etcd-server/usr/bin/etcd");
+    if !unpacked.exists() {
+        unpack("etcd-server").context("Debian's etcd-server could not be downloaded")?;
+    }
+    Ok(unpacked)
 }
 
 /// The path of `etcdctl` from Debian's package, which can also restore snapshots.

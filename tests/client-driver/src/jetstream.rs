@@ -1,5 +1,7 @@
 //! The native load that `cargo xtask bench nats` compares with.
 
+pub mod machine_load;
+
 use anyhow::Result;
 use async_nats::jetstream::{self, stream};
 use bytes::Bytes;

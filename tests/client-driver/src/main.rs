@@ -6,6 +6,7 @@
 //!
 //! `hulse-client-driver echo` is the echo program for `hulse lens check-client`.
 //! `hulse-client-driver transfers SERVICE_URL` is the transactional load of the cluster's fault test.
+//! `hulse-client-driver jetstream-machines …` is the NATS load of `cargo xtask bench machines`.
 
 mod echo;
 mod exchange;
@@ -34,6 +35,10 @@ fn main() -> Result<()> {
             &runtime,
             &std::env::args().nth(2).context("no service URL")?,
         );
+    }
+    if url == "jetstream-machines" {
+        let arguments = Vec::from_iter(std::env::args().skip(2));
+        return jetstream::machine_load::serve(&runtime, &arguments);
     }
     let client = runtime.block_on(Client::connect(&url))?;
     for line in std::io::stdin().lines() {

@@ -10,6 +10,7 @@ mod console;
 mod ephemeral;
 mod kafka;
 mod lens;
+mod machines;
 mod monitor;
 mod nats;
 mod offload;
@@ -41,6 +42,7 @@ pub enum Benchmark {
     Ephemeral(ephemeral::Options),
     Kafka(kafka::Options),
     Lens(lens::Options),
+    Machines(machines::Options),
     Nats(nats::Options),
     Offload(offload::Options),
     Pulsar(pulsar::Options),
@@ -64,6 +66,7 @@ pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) ->
         Benchmark::Ephemeral(options) => ephemeral::measure(workspace, options),
         Benchmark::Kafka(options) => kafka::measure(workspace, options),
         Benchmark::Lens(options) => lens::measure(workspace, options),
+        Benchmark::Machines(options) => machines::measure(workspace, options),
         Benchmark::Nats(options) => nats::measure(workspace, options),
         Benchmark::Offload(options) => offload::measure(workspace, options),
         Benchmark::Pulsar(options) => pulsar::measure(workspace, options, report),

@@ -9,19 +9,20 @@ mod containers;
 mod deploy;
 mod dist;
 mod ecosystem;
-mod etcd;
+pub mod etcd;
 mod fixtures;
 pub mod guests;
 mod histories;
 mod kills;
 mod lens;
 mod lessons;
+mod machines;
 mod monitoring;
 mod nats;
 mod offload;
 mod oracle;
 mod platforms;
-mod readme;
+pub mod readme;
 mod recovery;
 mod replication;
 mod security;
@@ -62,6 +63,7 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
         "platforms",
         "takeover",
         "cluster",
+        "machines",
     ]],
 ];
 
@@ -84,6 +86,7 @@ pub enum Stage {
     Kills(kills::Options),
     Lens(lens::Options),
     Lessons(lessons::Options),
+    Machines(machines::Options),
     Monitoring,
     Nats(nats::Options),
     Offload(offload::Options),
@@ -143,6 +146,7 @@ fn run_stage(
         Stage::Kills(options) => kills::run(workspace, options, report)?,
         Stage::Lens(options) => lens::run(workspace, options, pulsar, report)?,
         Stage::Lessons(options) => lessons::run(workspace, options, report)?,
+        Stage::Machines(options) => machines::run(workspace, options, report),
         Stage::Monitoring => monitoring::run(workspace, report),
         Stage::Nats(options) => nats::run(workspace, options, report)?,
         Stage::Offload(options) => offload::run(workspace, options, report)?,

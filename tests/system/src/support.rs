@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod disks;
 pub mod flink;
 pub mod java;
+pub mod machines;
 pub mod offload;
 pub mod programs;
 pub mod proxy;

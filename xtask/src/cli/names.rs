@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 34] = [
+pub const STAGES: [(&str, &str); 35] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -32,6 +32,7 @@ pub const STAGES: [(&str, &str); 34] = [
     ("upgrade", "A rolling upgrade from the last release and back"),
     ("takeover", "An Apache Pulsar cluster is taken over in place and handed back"),
     ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
+    ("machines", "The manual's three machines, in network namespaces, survive the loss of each"),
     ("dist", "A broker runs from the tarball and the Debian package"),
     ("containers", "The image and the compose file in Podman, and the chart on a Kubernetes API server"),
     ("platforms", "The kills on the packaged program with glibc 2.28, for x86-64 and ARM"),
@@ -66,7 +67,7 @@ pub const LONG_ONLY: [&str; 7] = [
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 18] = [
+pub const BENCHMARKS: [(&str, &str); 19] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
     ("kafka", "Apache Kafka, with and without syncs, and Hulse, each under its own load tool"),
     ("ephemeral", "The start of a throwaway broker beside Apache Pulsar's, and fifty at once"),
@@ -77,6 +78,7 @@ pub const BENCHMARKS: [(&str, &str); 18] = [
     ("websocket", "CPU time per message of the WebSocket API beside Apache Pulsar's"),
     ("client", "CPU time per message of hulse-client and three other clients"),
     ("cluster", "Apache's and Hulse's brokers on the same bookies, or whole clusters"),
+    ("machines", "How long sends wait when one of three machines is lost, beside NATS JetStream"),
     ("topics", "Thousands of topics: creation, fail-over, repair of their ledgers, and metrics"),
     ("scale", "Metadata traffic, connections and memory per process with 5 and 50 brokers and bookies"),
     ("takeover", "The stop and the memory of a takeover of thousands of topics"),

@@ -10,7 +10,7 @@ use xtask::run::{BUILD_TIMEOUT, is_installed, run_checked};
 use xtask::workspace::Workspace;
 
 /// The release in `deploy/`, and one of the next series.
-const RELEASES: [&str; 2] = ["3.5.21", "3.6.5"];
+const RELEASES: [&str; 2] = ["3.5.36", "3.6.17"];
 
 const MODULE: &str = "go.etcd.io/etcd/server/v3";
 
@@ -34,6 +34,11 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             })
         });
     }
+}
+
+/// The program of the release in `deploy/`.
+pub fn deployed_release() -> Result<PathBuf> {
+    Ok(build(RELEASES[0])?.join("etcd"))
 }
 
 /// Returns the directory of the binary. `go install` refuses the module's `replace` directives, so

@@ -10,6 +10,8 @@ use xtask::workspace::Workspace;
 pub const FIRST_CLUSTER: &str = "94fa7a3f";
 /// The commit of the first release with transactions.
 pub const FIRST_TRANSACTIONS: &str = "cbe4df1f";
+/// The commit of the last release before `hulse cluster generate`.
+pub const BEFORE_GENERATE: &str = "0acb6bd6";
 
 /// The program of a package of the same name. It is kept between runs.
 pub fn program(

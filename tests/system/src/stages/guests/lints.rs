@@ -33,6 +33,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             "echo.py",
             "steps.py",
             "calls.py",
+            "machine_load.py",
         ];
         run(Command::new(&python).args(ruff), "python")?;
         let mypy = [
@@ -44,6 +45,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             "echo.py",
             "steps.py",
             "calls.py",
+            "machine_load.py",
         ];
         run(Command::new(&python).args(mypy), "python")?;
 

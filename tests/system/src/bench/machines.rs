@@ -1,0 +1,147 @@
+//! `cargo xtask bench machines`: how long sends wait when one of three machines is lost, beside NATS
+//! JetStream with three replicas on the same machines. Both have TLS and credentials.
+//!
+//! A figure is the longest wait of any send to twelve topics or streams. Each round loses another machine.
+
+use super::runner::{self, Runner, highest};
+use crate::stages::etcd;
+use crate::support::eventually;
+use crate::support::java::Program;
+use crate::support::machines::load::{self, Timeouts};
+use crate::support::machines::page::{self, Page};
+use crate::support::machines::{self, FIRST_HOSTS, LOSSES, Machines};
+use anyhow::Result;
+use hulse_test_servers::Nats;
+use xtask::prepare;
+use xtask::workspace::Workspace;
+
+const PASSWORD: &str = "only-for-this-benchmark";
+
+const NATS_CONFIGURATION: &str = r#"
+server_name: HOST
+http: 127.0.0.1:8222
+jetstream { store_dir: /var/lib/nats }
+tls { cert_file: /etc/nats/broker.pem, key_file: /etc/nats/broker.key }
+authorization { user: shop, password: PASSWORD }
+cluster {
+  name: nats
+  port: 6222
+  routes: ["nats://a:6222", "nats://b:6222", "nats://c:6222"]
+  tls { cert_file: /etc/nats/storage.pem, key_file: /etc/nats/storage.key, ca_file: /etc/nats/storage-ca.pem }
+}
+"#;
+
+const NATS_UNIT: &str = "[Service]
+ExecStart=nats-server -c /etc/nats/nats.conf
+User=root
+StateDirectory=nats
+StateDirectoryMode=0700
+UMask=0077
+RestartSec=2
+";
+
+/// Options of `cargo xtask bench machines`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// How many machines are lost in turn.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Leave the clients' keepalives and backoffs as they are, instead of shortening them.
+    #[arg(long)]
+    default_timeouts: bool,
+}
+
+/// Prints the results as a Markdown table.
+pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
+    machines::check_permission()?;
+    prepare::nats_server()?;
+    let timeouts = if options.default_timeouts {
+        Timeouts::Default
+    } else {
+        Timeouts::Short
+    };
+    let page = Page::read(workspace)?;
+    runner::compare(&["NATS JetStream", "Hulse"], |runner| {
+        let programs = vec![("nats-server", Nats::binary()?)];
+        let machines = Machines::start(workspace, "machines-bench", programs)?;
+        let client = start_nats(workspace, &page, &machines, timeouts)?;
+        lose_each(runner, 0, options, &machines, client, &wait_for_nats)?;
+        drop(machines);
+
+        let programs = page::programs(&workspace.hulse()?, &etcd::deployed_release()?)?;
+        let machines = Machines::start(workspace, "machines-bench", programs)?;
+        page.set_up(&machines)?;
+        let client = load::java(workspace, &machines, timeouts)?;
+        lose_each(runner, 1, options, &machines, client, &wait_for_hulse)
+    })
+}
+
+fn lose_each(
+    runner: &mut Runner,
+    side: usize,
+    options: &Options,
+    machines: &Machines,
+    mut client: Program,
+    wait_until_whole: &dyn Fn(&Machines) -> Result<()>,
+) -> Result<()> {
+    runner.alone(side, 1..=options.rounds, |round| {
+        let host = FIRST_HOSTS[(round.number as usize - 1) % FIRST_HOSTS.len()];
+        for loss in LOSSES {
+            wait_until_whole(machines)?;
+            client.request("progress")?;
+            machines.lose(host, loss)?;
+            let seconds = client.request("progress")?.parse::<f64>()? / 1000.0;
+            round.add(&format!("{loss:?}, median"), seconds, "s");
+            round.add_with(highest, &format!("{loss:?}, worst"), seconds, "s");
+            machines.bring_back(host, loss)?;
+        }
+        Ok(())
+    })
+}
+
+/// A broker that has just returned owns nothing, so its loss would go unnoticed.
+fn wait_for_hulse(machines: &Machines) -> Result<()> {
+    page::wait_until_clean(machines, &FIRST_HOSTS)?;
+    page::spread_topics(machines)
+}
+
+/// NATS gets the certificates that Hulse generates.
+fn start_nats(
+    workspace: &Workspace,
+    page: &Page,
+    machines: &Machines,
+    timeouts: Timeouts,
+) -> Result<Program> {
+    let [generate, ..] = page.blocks::<3>("Set-up")?;
+    machines.shell(&generate)?;
+    for host in FIRST_HOSTS {
+        let folder = machines.directory().join("cluster/hosts").join(host);
+        let configuration = NATS_CONFIGURATION
+            .replace("HOST", host)
+            .replace("PASSWORD", PASSWORD);
+        std::fs::write(folder.join("nats.conf"), configuration)?;
+        std::fs::write(folder.join("nats.service"), NATS_UNIT)?;
+        let folder = folder.display();
+        let install = format!(
+            "cp -r '{folder}' /etc/nats && cp /etc/nats/nats.service /etc/systemd/system && systemctl enable --now nats.service"
+        );
+        machines.ssh(host, &install)?;
+    }
+    let mut driver = machines.command(workspace.program("hulse-client-driver")?);
+    driver.args([
+        "jetstream-machines",
+        "a,b,c",
+        "cluster/admin/ca.pem",
+        PASSWORD,
+        timeouts.name(),
+    ]);
+    Program::spawn(&mut driver)
+}
+
+/// A server is healthy once all its replicas have caught up.
+fn wait_for_nats(machines: &Machines) -> Result<()> {
+    for host in FIRST_HOSTS {
+        eventually(|| machines.ssh(host, "curl --silent --fail http://127.0.0.1:8222/healthz"))?;
+    }
+    Ok(())
+}
