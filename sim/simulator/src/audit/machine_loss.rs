@@ -3,16 +3,17 @@
 use crate::client::{self, Client};
 use crate::deployment::{Role, Site};
 use crate::switches::Switch;
-use crate::world::{World, eventually};
+use crate::world::World;
 use crate::{dice, faults, outcome};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_ok};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// What the lookups, recoveries and the attempts of a client may add to the session timeout.
 const GRACE_SECONDS: u64 = 10;
 
-/// A client can meet the lost broker, and then waits this long.
+/// Attempts overlap, because each asks a random broker, and may meet the lost one.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
 const ATTEMPT: Duration = Duration::from_secs(2);
 
 pub async fn check_machine_loss(world: &'static World) {
@@ -37,14 +38,16 @@ pub async fn check_machine_loss(world: &'static World) {
 async fn publish_to(world: &'static World, site: &Site, count: usize, seconds: u64) {
     let publish = async |number| {
         let topic = format!("public/default/survivor-{number}");
-        let attempt = async || {
+        let attempt = async |index: u32| {
+            sleep(ATTEMPT_INTERVAL * index).await;
             let client = Client::new(world);
             match timeout(ATTEMPT, client::publish(&client, site.number, &topic)).await {
                 Ok(Ok(())) => Ok(()),
                 failure => Err(format!("{topic} gets {failure:?}")),
             }
         };
-        if let Err(text) = eventually(seconds, attempt).await {
+        let count = Duration::from_secs(seconds).div_duration_f64(ATTEMPT_INTERVAL) as u32;
+        if let Err(text) = select_ok((0..count).map(|index| Box::pin(attempt(index)))).await {
             outcome::fail("no writes without one machine", text);
         }
     };

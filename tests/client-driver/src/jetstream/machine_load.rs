@@ -32,15 +32,16 @@ pub fn serve(runtime: &Runtime, arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Each server gets a connection, as each broker does from a Pulsar client.
+/// Each server gets a connection and leads a third of the streams, as each broker does.
 async fn start(arguments: &[String]) -> Result<Vec<Arc<Counters>>> {
     let [hosts, ca_file, password, timeouts] = arguments else {
         anyhow::bail!("expected four arguments");
     };
-    let mut urls = Vec::from_iter(hosts.split(',').map(|host| format!("tls://{host}:4222")));
+    let mut hosts = Vec::from_iter(hosts.split(','));
     let (is_short, mut streams) = (timeouts == "short", Vec::new());
-    for _ in 0..urls.len() {
-        urls.rotate_left(1);
+    for _ in 0..hosts.len() {
+        hosts.rotate_left(1);
+        let urls = Vec::from_iter(hosts.iter().map(|host| format!("tls://{host}:4222")));
         let mut options = ConnectOptions::with_user_and_password("shop".into(), password.clone())
             .add_root_certificates(ca_file.into())
             .retain_servers_order()
@@ -58,7 +59,7 @@ async fn start(arguments: &[String]) -> Result<Vec<Arc<Counters>>> {
         }
         for _ in 0..STREAMS_PER_SERVER {
             let name = format!("stream-{}", streams.len());
-            timeout(WAIT, create(&context, &name)).await??;
+            timeout(WAIT, create(&context, &name, hosts[0])).await??;
             let counters = Arc::<Counters>::default();
             tokio::spawn(publish(context.clone(), name, Arc::clone(&counters)));
             streams.push(counters);
@@ -67,19 +68,26 @@ async fn start(arguments: &[String]) -> Result<Vec<Arc<Counters>>> {
     Ok(streams)
 }
 
-/// It fails until the servers have elected a leader.
-async fn create(context: &Context, name: &str) -> Result<()> {
+/// Creates a stream unless it exists, and repeats its election until `leader` wins.
+async fn create(context: &Context, name: &str, leader: &str) -> Result<()> {
     let configuration = stream::Config {
         name: name.to_owned(),
         num_replicas: 3,
         ..stream::Config::default()
     };
     loop {
-        if let Ok(stream) = context.create_stream(configuration.clone()).await {
-            let cluster = stream.cached_info().cluster.as_ref();
-            let followers = cluster.map_or(0, |cluster| cluster.replicas.len());
+        let stream = context.get_or_create_stream(configuration.clone()).await;
+        if let Ok(stream) = stream
+            && let Some(cluster) = &stream.cached_info().cluster
+            && let Some(current) = &cluster.leader
+        {
+            let followers = cluster.replicas.len();
             ensure!(followers == 2, "{name} has {followers} followers");
-            return Ok(());
+            if current == leader {
+                return Ok(());
+            }
+            let step_down = format!("$JS.API.STREAM.LEADER.STEPDOWN.{name}");
+            context.client().request(step_down, "".into()).await.ok();
         }
         sleep(SEND_INTERVAL).await;
     }

@@ -64,54 +64,49 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
     runner::compare(&["NATS JetStream", "Hulse"], |runner| {
         let programs = vec![("nats-server", Nats::binary()?)];
         let machines = Machines::start(workspace, "machines-bench", programs)?;
-        let client = start_nats(workspace, &page, &machines, timeouts)?;
-        lose_each(runner, 0, options, &machines, client, &wait_for_nats)?;
+        start_nats(&page, &machines)?;
+        lose_each(runner, 0, options, &machines, &|| {
+            nats_load(workspace, &machines, timeouts)
+        })?;
         drop(machines);
 
         let programs = page::programs(&workspace.hulse()?, &etcd::deployed_release()?)?;
         let machines = Machines::start(workspace, "machines-bench", programs)?;
         page.set_up(&machines)?;
-        let client = load::java(workspace, &machines, timeouts)?;
-        lose_each(runner, 1, options, &machines, client, &wait_for_hulse)
+        lose_each(runner, 1, options, &machines, &|| {
+            page::wait_until_clean(&machines, &FIRST_HOSTS)?;
+            page::spread_topics(&machines)?;
+            load::java(workspace, &machines, timeouts)
+        })
     })
 }
 
+/// `start_load` waits until the cluster is whole, and gives each machine a share of the work.
 fn lose_each(
     runner: &mut Runner,
     side: usize,
     options: &Options,
     machines: &Machines,
-    mut client: Program,
-    wait_until_whole: &dyn Fn(&Machines) -> Result<()>,
+    start_load: &dyn Fn() -> Result<Program>,
 ) -> Result<()> {
     runner.alone(side, 1..=options.rounds, |round| {
         let host = FIRST_HOSTS[(round.number as usize - 1) % FIRST_HOSTS.len()];
         for loss in LOSSES {
-            wait_until_whole(machines)?;
+            let mut client = start_load()?;
             client.request("progress")?;
             machines.lose(host, loss)?;
             let seconds = client.request("progress")?.parse::<f64>()? / 1000.0;
             round.add(&format!("{loss:?}, median"), seconds, "s");
             round.add_with(highest, &format!("{loss:?}, worst"), seconds, "s");
+            client.finish()?;
             machines.bring_back(host, loss)?;
         }
         Ok(())
     })
 }
 
-/// A broker that has just returned owns nothing, so its loss would go unnoticed.
-fn wait_for_hulse(machines: &Machines) -> Result<()> {
-    page::wait_until_clean(machines, &FIRST_HOSTS)?;
-    page::spread_topics(machines)
-}
-
 /// NATS gets the certificates that Hulse generates.
-fn start_nats(
-    workspace: &Workspace,
-    page: &Page,
-    machines: &Machines,
-    timeouts: Timeouts,
-) -> Result<Program> {
+fn start_nats(page: &Page, machines: &Machines) -> Result<()> {
     let [generate, ..] = page.blocks::<3>("Set-up")?;
     machines.shell(&generate)?;
     for host in FIRST_HOSTS {
@@ -127,21 +122,20 @@ fn start_nats(
         );
         machines.ssh(host, &install)?;
     }
+    Ok(())
+}
+
+fn nats_load(workspace: &Workspace, machines: &Machines, timeouts: Timeouts) -> Result<Program> {
+    // A server is healthy once all its replicas have caught up.
+    for host in FIRST_HOSTS {
+        eventually(|| machines.ssh(host, "curl --silent --fail http://127.0.0.1:8222/healthz"))?;
+    }
     let mut driver = machines.command(workspace.program("hulse-client-driver")?);
     driver.args([
         "jetstream-machines",
         "a,b,c",
         "cluster/admin/ca.pem",
         PASSWORD,
-        timeouts.name(),
     ]);
-    Program::spawn(&mut driver)
-}
-
-/// A server is healthy once all its replicas have caught up.
-fn wait_for_nats(machines: &Machines) -> Result<()> {
-    for host in FIRST_HOSTS {
-        eventually(|| machines.ssh(host, "curl --silent --fail http://127.0.0.1:8222/healthz"))?;
-    }
-    Ok(())
+    Program::spawn(driver.arg(timeouts.name()))
 }

@@ -256,7 +256,7 @@ impl System {
         strace.args(["-e", "inject=fsync,fdatasync:delay_enter=300s", "-p"]);
         let strace = Process::spawn(strace.arg(self.cluster.bookies[0].pid().to_string()))?;
         let mut produce = Command::new(&self.cluster.hulse);
-        produce.args(["produce", "t", "-m", "m", "-n", "9"]);
+        produce.args(["produce", "unread", "-m", "m"]);
         let _producer =
             Process::spawn(produce.args(["--url", &self.urls[1]]).stdout(Stdio::null()))?;
         self.expect_problem("HulseBookieDiskStalled", "bookieDiskStalled")?;
