@@ -97,6 +97,11 @@ impl Progress {
         next
     }
 
+    /// Whether a plain ack with this end may have waited in its group while a transaction's ack passed it.
+    fn may_get_late_ack(&self, end: Place) -> bool {
+        self.given_back.reaches(end) || self.uncommitted.reaches(end)
+    }
+
     fn merge(&mut self, other: &Progress) {
         self.given_back.insert_all(&other.given_back);
         self.with_old_copy.insert_all(&other.with_old_copy);
@@ -185,8 +190,8 @@ impl Rollback {
             if is_repeated {
                 progress.passed.insert(covered.clone());
                 self.add(progress);
-            } else if named.is_plain && progress.given_back.reaches(named.end) {
-                // The ack may be from before the abort, so the application need not have moved.
+            } else if named.is_plain && progress.may_get_late_ack(named.end) {
+                // The application need not have moved.
                 progress.given_back.remove(covered.clone());
                 self.add(progress);
             }

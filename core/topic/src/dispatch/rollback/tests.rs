@@ -183,3 +183,25 @@ fn repeats_end_the_doubt_about_plain_acks() {
     }
     assert_eq!(unacked, BTreeSet::new());
 }
+
+#[test]
+fn a_plain_ack_that_a_held_one_has_overtaken_rules_out_no_copy() {
+    let after = |message| Place::after(at(message));
+    let plain = |message| Named {
+        end: after(message),
+        is_plain: true,
+        may_precede_batch: false,
+    };
+    let mut rollback = Rollback::new();
+    for _ in 0..2 {
+        rollback.on_sent(Place::FIRST..after(3));
+    }
+    // The application is in the second copies. It has acknowledged 1 first, and its library sends that late.
+    rollback.on_ack(Named::in_transaction(after(2)));
+    rollback.on_held();
+    rollback.on_ack(plain(1));
+    rollback.on_ended(false);
+    assert!(rollback.missing().has_any_of(at(2)));
+    rollback.on_ack(plain(3));
+    assert!(rollback.given_back().has_any_of(at(2)));
+}
