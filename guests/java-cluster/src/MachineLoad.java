@@ -19,7 +19,7 @@ import org.apache.pulsar.client.api.Schema;
 import org.apache.pulsar.client.api.SubscriptionType;
 
 /**
- * {@code MachineLoad SERVICE_URL CA_FILE TOKEN_FILE short|default}: publishes and consumes on twelve topics while machines are lost.
+ * {@code MachineLoad SERVICE_URL CA_FILE TOKEN_FILE short|default TOPIC_PREFIX}: publishes and consumes on twelve topics.
  *
  * <ul>
  *   <li>{@code progress}: waits until all messages so far and one more are confirmed and received on every topic. Answers with the
@@ -101,7 +101,7 @@ public final class MachineLoad {
             builder.keepAliveInterval(1, TimeUnit.SECONDS).connectionTimeout(1, TimeUnit.SECONDS)
                     .maxBackoffInterval(500, TimeUnit.MILLISECONDS);
         }
-        MachineLoad load = new MachineLoad(builder.build(), "java-" + arguments[3]);
+        MachineLoad load = new MachineLoad(builder.build(), arguments[4]);
         load.sender.scheduleWithFixedDelay(() -> load.topics.forEach(Topic::send), 0, SEND_INTERVAL_MS, TimeUnit.MILLISECONDS);
         for (int i = 0; i < TOPICS; i++) {
             load.create();

@@ -6,6 +6,7 @@ use super::metadata_server::MetadataServer;
 use crate::outcome;
 use crate::switches::Switch;
 use hulse_auto_recovery::Store;
+use hulse_auto_recovery::bookies::cookie_path;
 use hulse_auto_recovery::ledger::StoredLedger;
 use hulse_bookie_server::node::{Ending, Node, NodeSettings};
 use hulse_bookie_server::{DataDirectory, Server};
@@ -122,6 +123,9 @@ pub async fn bookie(
             // It serves once it has registered, which waits for its last session to expire. An
             // error ends it.
             drop(listener);
+            let cookie = format!("5\nbookieHost: \"{}\"\n", settings.id);
+            let path = cookie_path(&store, &settings.id);
+            (store.put(&path, cookie.into(), Expect::Absent, KeyKind::Persistent)).await?;
             while !register(&store, &settings, true).await? {
                 tokio::time::sleep(APACHE_INTERVAL).await;
             }

@@ -2,6 +2,7 @@
 //! JetStream with three replicas on the same machines. Both have TLS and credentials.
 //!
 //! A figure is the longest wait of any send to twelve topics or streams. Each round loses another machine.
+//! A second Java client, whose URL lacks that machine, shows what the lookups at it cost.
 
 use super::runner::{self, Runner, highest};
 use crate::stages::etcd;
@@ -61,48 +62,61 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
         Timeouts::Short
     };
     let page = Page::read(workspace)?;
-    runner::compare(&["NATS JetStream", "Hulse"], |runner| {
+    let sides = ["NATS JetStream", "Hulse", "Hulse, URL without that machine"];
+    runner::compare(&sides, |runner| {
         let programs = vec![("nats-server", Nats::binary()?)];
         let machines = Machines::start(workspace, "machines-bench", programs)?;
         start_nats(&page, &machines)?;
-        lose_each(runner, 0, options, &machines, &|| {
-            nats_load(workspace, &machines, timeouts)
+        lose_each(runner, options, &machines, &|_| {
+            Ok(vec![(0, nats_load(workspace, &machines, timeouts)?)])
         })?;
         drop(machines);
 
         let programs = page::programs(&workspace.hulse()?, &etcd::deployed_release()?)?;
         let machines = Machines::start(workspace, "machines-bench", programs)?;
         page.set_up(&machines)?;
-        lose_each(runner, 1, options, &machines, &|| {
+        lose_each(runner, options, &machines, &|lost| {
             page::wait_until_clean(&machines, &FIRST_HOSTS)?;
             page::spread_topics(&machines)?;
-            load::java(workspace, &machines, timeouts)
+            let mut others = Vec::from(FIRST_HOSTS);
+            others.retain(|host| *host != lost);
+            let java = |hosts| load::java(workspace, &machines, hosts, timeouts);
+            Ok(vec![(1, java(&FIRST_HOSTS)?), (2, java(&others)?)])
         })
     })
 }
 
-/// `start_load` waits until the cluster is whole, and gives each machine a share of the work.
+/// Clients, each with the number of its side.
+type Loads = Vec<(usize, Program)>;
+
+/// `start_loads` is told which machine will be lost. It waits until the cluster is whole, and gives each
+/// machine a share of the work.
 fn lose_each(
     runner: &mut Runner,
-    side: usize,
     options: &Options,
     machines: &Machines,
-    start_load: &dyn Fn() -> Result<Program>,
+    start_loads: &dyn Fn(&str) -> Result<Loads>,
 ) -> Result<()> {
-    runner.alone(side, 1..=options.rounds, |round| {
-        let host = FIRST_HOSTS[(round.number as usize - 1) % FIRST_HOSTS.len()];
+    for (number, host) in (1..=options.rounds).zip(FIRST_HOSTS.into_iter().cycle()) {
         for loss in LOSSES {
-            let mut client = start_load()?;
-            client.request("progress")?;
+            let mut loads = start_loads(host)?;
+            for (_, client) in &mut loads {
+                client.request("progress")?;
+            }
             machines.lose(host, loss)?;
-            let seconds = client.request("progress")?.parse::<f64>()? / 1000.0;
-            round.add(&format!("{loss:?}, median"), seconds, "s");
-            round.add_with(highest, &format!("{loss:?}, worst"), seconds, "s");
-            client.finish()?;
+            for (side, mut client) in loads {
+                let seconds = client.request("progress")?.parse::<f64>()? / 1000.0;
+                client.finish()?;
+                runner.alone(side, number..=number, |round| {
+                    round.add(&format!("{loss:?}, median"), seconds, "s");
+                    round.add_with(highest, &format!("{loss:?}, worst"), seconds, "s");
+                    Ok(())
+                })?;
+            }
             machines.bring_back(host, loss)?;
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 /// NATS gets the certificates that Hulse generates.

@@ -52,7 +52,7 @@ fn follow_page(workspace: &Workspace, is_long: bool) -> Result<()> {
     let machines = Machines::start(workspace, "machines", programs)?;
     page.set_up(&machines)?;
     let mut trial = Trial {
-        java: load::java(workspace, &machines, Timeouts::Short)?,
+        java: load::java(workspace, &machines, &FIRST_HOSTS, Timeouts::Short)?,
         python: load::python(workspace, &machines)?,
         page,
         machines,
