@@ -92,7 +92,6 @@ def main(url: str, ca_file: str, token_file: str) -> None:
         authentication=pulsar.AuthenticationToken(Path(token_file).read_text().strip()),
         tls_trust_certs_file_path=ca_file,
         tls_validate_hostname=True,
-        connection_timeout_ms=1000,
         # The default logger writes to the standard output, which is for the answers.
         logger=pulsar.FileLogger(pulsar.LoggerLevel.Info, "python.log"),
     )

@@ -250,8 +250,14 @@ async fn execute(
             let servers =
                 servers.map_err(|error| hulse_auto_recovery::Error::Failed(error.to_string()))?;
             let mut status = status?;
-            status["singleLosses"] =
-                status::single_loss::read([store, brokers], &servers, *ledgers).await?;
+            status::risks::add(
+                &mut status,
+                [store, brokers],
+                &config.recovery,
+                &servers,
+                *ledgers,
+            )
+            .await?;
             return Ok(match json {
                 true => Output::Json(status),
                 false => Output::Lines(status::lines(&status)),

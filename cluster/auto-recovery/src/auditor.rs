@@ -23,6 +23,9 @@ use crate::{Changes, Counters, Error, Settings, Store, placement, switches};
 /// The longest time between two looks at the metadata store.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
 
+/// A bookie that returns is first counted after this time, and again once all writers are back with it.
+const RETURN_LAG: Duration = Duration::from_secs(2);
+
 /// When all ledgers were last checked: a protobuf message whose field 1 is the time in milliseconds.
 const CHECK_TIME: &str = "checkallledgersctime";
 const CHECK_TIME_TAG: u8 = 8;
@@ -281,6 +284,10 @@ impl LedgerCheck {
                     has_returned || is_periodic && counted_at.elapsed() >= self.count_interval;
                 if is_due && switches::may_run(&self.store).await? {
                     let connections = &mut self.copier.connections;
+                    if has_returned {
+                        let lag = RETURN_LAG.min(self.request_timeout);
+                        mark_short_copies(&self.store, connections, lag).await?;
+                    }
                     mark_short_copies(&self.store, connections, self.request_timeout).await?;
                     placement::mark_misplaced(&self.store).await?;
                     (counted_at, has_returned) = (Instant::now(), false);

@@ -2,13 +2,30 @@
 //!
 //! Hulse's bookies say how many entries they have of each ledger, so this reads no entry.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::bookies::Bookies;
 use crate::connections::Connections;
 use crate::inventory::Inventory;
 use crate::ledger::Scan;
-use crate::{Error, Store, marks};
+use crate::{Error, Settings, Store, marks};
+
+/// How long [`find_quickly`] waits for a bookie's answer, and for an add that is under way.
+const QUICK_TIMEOUT: Duration = Duration::from_secs(2);
+const QUICK_LAG: Duration = Duration::from_millis(500);
+
+/// By ledger, the bookies that have fewer of its entries than they should.
+pub type ShortCopies = BTreeMap<i64, Vec<String>>;
+
+/// Counts for a report, in which a slow bookie may appear for a moment.
+pub async fn find_quickly(store: &Store, settings: &Settings) -> Result<ShortCopies, Error> {
+    let settings = Settings {
+        request_timeout: QUICK_TIMEOUT,
+        ..settings.clone()
+    };
+    find(store, &mut Connections::new(store, &settings)?, QUICK_LAG).await
+}
 
 /// Marks the ledgers of which a bookie has fewer entries than it should. `lag` is how long an add may take.
 pub(crate) async fn mark_short_copies(
@@ -16,10 +33,28 @@ pub(crate) async fn mark_short_copies(
     connections: &mut Connections,
     lag: Duration,
 ) -> Result<(), Error> {
+    let short = Vec::from_iter(find(store, connections, lag).await?);
+    if !short.is_empty() {
+        tracing::warn!(
+            "copies of {} ledgers lack entries, and are marked as under-replicated",
+            short.len()
+        );
+    }
+    marks::mark_all(store, &short).await
+}
+
+async fn find(
+    store: &Store,
+    connections: &mut Connections,
+    lag: Duration,
+) -> Result<ShortCopies, Error> {
     let earlier = Inventory::read(connections, &Bookies::read(store).await?).await;
     tokio::time::sleep(lag).await;
     let bookies = Bookies::read(store).await?;
-    let (inventory, mut short) = (Inventory::read(connections, &bookies).await, Vec::new());
+    let (inventory, mut short) = (
+        Inventory::read(connections, &bookies).await,
+        ShortCopies::new(),
+    );
     let has_counted = |bookie: &str| {
         let mut others = inventory.silent.iter().chain(&inventory.unlisted);
         others.all(|it| it != bookie) && bookies.get(bookie).is_some_and(|it| !it.is_rebuilding)
@@ -44,14 +79,10 @@ pub(crate) async fn mark_short_copies(
                 let held = inventory.entries(ledger.id, bookie).min(up_to_own[bookie]);
                 has_counted(bookie) && held < *count
             });
-            short.extend(lacking.map(|(bookie, _)| (ledger.id, vec![bookie.to_owned()])));
+            for (bookie, _) in lacking {
+                short.entry(ledger.id).or_default().push(bookie.to_owned());
+            }
         }
     }
-    if !short.is_empty() {
-        tracing::warn!(
-            "{} copies of ledgers lack entries, and are marked as under-replicated",
-            short.len()
-        );
-    }
-    marks::mark_all(store, &short).await
+    Ok(short)
 }

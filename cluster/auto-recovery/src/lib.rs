@@ -13,7 +13,7 @@ pub mod check;
 mod closer;
 mod connections;
 mod copy;
-mod copy_count;
+pub mod copy_count;
 pub mod decommission;
 mod election;
 pub mod inventory;

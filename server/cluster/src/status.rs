@@ -1,6 +1,7 @@
 //! `hulse cluster status`, as JSON and as text.
 
-pub mod single_loss;
+pub mod risks;
+mod single_loss;
 
 use hulse_auto_recovery::bookies::{Bookies, State};
 use hulse_auto_recovery::ledger::{Scan, StoredLedger};

@@ -1,9 +1,10 @@
 //! Answers which single loss, of a host or of a rack, would stop writes or lose data now.
 //!
-//! It is judged from the metadata: a copy counts if its bookie is registered and not rebuilding, and no
-//! mark doubts it.
+//! A copy counts if its bookie is registered and not rebuilding, no mark doubts it, and it is not known to be
+//! short of entries.
 
 use hulse_auto_recovery::bookies::{Bookie, Bookies, State};
+use hulse_auto_recovery::copy_count::ShortCopies;
 use hulse_auto_recovery::ledger::{Copies, Scan};
 use hulse_auto_recovery::marks::{self, Mark};
 use hulse_auto_recovery::{Error, PlacementPolicy, Store};
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Unless all are asked for, so many of the newest ledgers are examined.
-const LEDGERS_MAX: usize = 20_000;
+pub(super) const LEDGERS_MAX: usize = 20_000;
 
 /// What can fail together, and what that would do to the ledgers.
 #[derive(Debug)]
@@ -188,9 +189,10 @@ impl Cluster<'_> {
 }
 
 /// `stores` are the servers of each metadata store.
-pub async fn read(
+pub(super) async fn read(
     [store, pulsar]: [&Store; 2],
     stores: &[Vec<ServerState>],
+    short: &ShortCopies,
     examines_all: bool,
 ) -> Result<Value, Error> {
     let bookies = Bookies::read(store).await?;
@@ -221,7 +223,8 @@ pub async fn read(
                     .get(&stored.id)
                     .is_some_and(|mark| mark.bookies.contains(id));
                 let is_whole = bookies.get(id).is_some_and(|bookie| !bookie.is_rebuilding);
-                is_up(id) && is_whole && !is_doubted
+                let lacking = short.get(&stored.id).map_or(&[][..], Vec::as_slice);
+                is_up(id) && is_whole && !is_doubted && lacking.iter().all(|other| other != id)
             };
             for domain in &mut domains {
                 domain.count(&copies, is_good, is_up);

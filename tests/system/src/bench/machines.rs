@@ -1,16 +1,16 @@
 //! `cargo xtask bench machines`: how long sends wait when one of three machines is lost, beside NATS
 //! JetStream with three replicas on the same machines. Both have TLS and credentials.
 //!
-//! A figure is the longest wait of any send to twelve topics or streams. Each round loses another machine.
+//! A figure is the longest wait of any send to twelve topics or streams. Each round loses another machine, of a new cluster each time.
 //! A second Java client, whose URL lacks that machine, shows what the lookups at it cost.
 
-use super::runner::{self, Runner, highest};
+use super::runner::{self, highest};
 use crate::stages::etcd;
 use crate::support::eventually;
 use crate::support::java::Program;
 use crate::support::machines::load::{self, Timeouts};
 use crate::support::machines::page::{self, Page};
-use crate::support::machines::{self, FIRST_HOSTS, LOSSES, Machines};
+use crate::support::machines::{self, FIRST_HOSTS, LOSSES, Loss, Machines};
 use anyhow::Result;
 use hulse_test_servers::Nats;
 use xtask::prepare;
@@ -64,59 +64,83 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
     let page = Page::read(workspace)?;
     let sides = ["NATS JetStream", "Hulse", "Hulse, URL without that machine"];
     runner::compare(&sides, |runner| {
-        let programs = vec![("nats-server", Nats::binary()?)];
-        let machines = Machines::start(workspace, "machines-bench", programs)?;
-        start_nats(&page, &machines)?;
-        lose_each(runner, options, &machines, &|_| {
-            Ok(vec![(0, nats_load(workspace, &machines, timeouts)?)])
-        })?;
-        drop(machines);
-
-        let programs = page::programs(&workspace.hulse()?, &etcd::deployed_release()?)?;
-        let machines = Machines::start(workspace, "machines-bench", programs)?;
-        page.set_up(&machines)?;
-        lose_each(runner, options, &machines, &|lost| {
-            page::wait_until_clean(&machines, &FIRST_HOSTS)?;
-            page::spread_topics(&machines)?;
-            let mut others = Vec::from(FIRST_HOSTS);
-            others.retain(|host| *host != lost);
-            let java = |hosts| load::java(workspace, &machines, hosts, timeouts);
-            Ok(vec![(1, java(&FIRST_HOSTS)?), (2, java(&others)?)])
-        })
+        for (number, host) in (1..=options.rounds).zip(FIRST_HOSTS.into_iter().cycle()) {
+            for loss in LOSSES {
+                let mut waits = measure_nats(workspace, &page, timeouts, host, loss)?;
+                waits.extend(measure_hulse(workspace, &page, timeouts, host, loss)?);
+                for (side, seconds) in waits.into_iter().enumerate() {
+                    runner.alone(side, number..=number, |round| {
+                        round.add(&format!("{loss:?}, median"), seconds, "s");
+                        round.add_with(highest, &format!("{loss:?}, worst"), seconds, "s");
+                        Ok(())
+                    })?;
+                }
+            }
+        }
+        Ok(())
     })
 }
 
-/// Clients, each with the number of its side.
-type Loads = Vec<(usize, Program)>;
+fn measure_nats(
+    workspace: &Workspace,
+    page: &Page,
+    timeouts: Timeouts,
+    host: &str,
+    loss: Loss,
+) -> Result<Vec<f64>> {
+    let programs = vec![("nats-server", Nats::binary()?)];
+    let machines = Machines::start(workspace, "machines-bench", programs)?;
+    start_nats(page, &machines)?;
+    let mut driver = machines.command(workspace.program("hulse-client-driver")?);
+    driver.args([
+        "jetstream-machines",
+        "a,b,c",
+        "my-cluster/admin/ca.pem",
+        PASSWORD,
+    ]);
+    let client = Program::spawn(driver.arg(timeouts.name()))?;
+    longest_waits(&machines, vec![client], host, loss)
+}
 
-/// `start_loads` is told which machine will be lost. It waits until the cluster is whole, and gives each
-/// machine a share of the work.
-fn lose_each(
-    runner: &mut Runner,
-    options: &Options,
+fn measure_hulse(
+    workspace: &Workspace,
+    page: &Page,
+    timeouts: Timeouts,
+    host: &str,
+    loss: Loss,
+) -> Result<Vec<f64>> {
+    let programs = page::programs(&workspace.hulse()?, &etcd::deployed_release()?)?;
+    let machines = Machines::start(workspace, "machines-bench", programs)?;
+    page.set_up(&machines)?;
+    page::spread_topics(&machines)?;
+    let mut others = Vec::from(FIRST_HOSTS);
+    others.retain(|other| *other != host);
+    let java = |hosts| load::java(workspace, &machines, hosts, timeouts);
+    longest_waits(
+        &machines,
+        vec![java(&FIRST_HOSTS)?, java(&others)?],
+        host,
+        loss,
+    )
+}
+
+/// Loses a machine, and returns each client's longest wait in seconds.
+fn longest_waits(
     machines: &Machines,
-    start_loads: &dyn Fn(&str) -> Result<Loads>,
-) -> Result<()> {
-    for (number, host) in (1..=options.rounds).zip(FIRST_HOSTS.into_iter().cycle()) {
-        for loss in LOSSES {
-            let mut loads = start_loads(host)?;
-            for (_, client) in &mut loads {
-                client.request("progress")?;
-            }
-            machines.lose(host, loss)?;
-            for (side, mut client) in loads {
-                let seconds = client.request("progress")?.parse::<f64>()? / 1000.0;
-                client.finish()?;
-                runner.alone(side, number..=number, |round| {
-                    round.add(&format!("{loss:?}, median"), seconds, "s");
-                    round.add_with(highest, &format!("{loss:?}, worst"), seconds, "s");
-                    Ok(())
-                })?;
-            }
-            machines.bring_back(host, loss)?;
-        }
+    mut clients: Vec<Program>,
+    host: &str,
+    loss: Loss,
+) -> Result<Vec<f64>> {
+    for client in &mut clients {
+        client.request("progress")?;
     }
-    Ok(())
+    machines.lose(host, loss)?;
+    let mut waits = Vec::new();
+    for mut client in clients {
+        waits.push(client.request("progress")?.parse::<f64>()? / 1000.0);
+        client.finish()?;
+    }
+    Ok(waits)
 }
 
 /// NATS gets the certificates that Hulse generates.
@@ -124,7 +148,7 @@ fn start_nats(page: &Page, machines: &Machines) -> Result<()> {
     let [generate, ..] = page.blocks::<3>("Set-up")?;
     machines.shell(&generate)?;
     for host in FIRST_HOSTS {
-        let folder = machines.directory().join("cluster/hosts").join(host);
+        let folder = machines.directory().join("my-cluster/hosts").join(host);
         let configuration = NATS_CONFIGURATION
             .replace("HOST", host)
             .replace("PASSWORD", PASSWORD);
@@ -136,20 +160,8 @@ fn start_nats(page: &Page, machines: &Machines) -> Result<()> {
         );
         machines.ssh(host, &install)?;
     }
-    Ok(())
-}
-
-fn nats_load(workspace: &Workspace, machines: &Machines, timeouts: Timeouts) -> Result<Program> {
-    // A server is healthy once all its replicas have caught up.
     for host in FIRST_HOSTS {
         eventually(|| machines.ssh(host, "curl --silent --fail http://127.0.0.1:8222/healthz"))?;
     }
-    let mut driver = machines.command(workspace.program("hulse-client-driver")?);
-    driver.args([
-        "jetstream-machines",
-        "a,b,c",
-        "cluster/admin/ca.pem",
-        PASSWORD,
-    ]);
-    Program::spawn(driver.arg(timeouts.name()))
+    Ok(())
 }

@@ -83,14 +83,14 @@ impl Trial {
         let curl = "curl --silent --noproxy '*' --max-time 20 --cacert";
         for path in ["admin/v2/tenants", "metrics"] {
             let options = "--output /dev/null --write-out '%{http_code}'";
-            let line = format!("{curl} cluster/admin/ca.pem {options} https://a:8443/{path}");
+            let line = format!("{curl} my-cluster/admin/ca.pem {options} https://a:8443/{path}");
             let code = self.machines.shell(&line)?;
             ensure!(code == "401", "/{path} answers {code} without a token");
         }
-        let etcd = format!("{curl} cluster/authority/storage-ca.pem https://a:2379/version");
+        let etcd = format!("{curl} my-cluster/authority/storage-ca.pem https://a:2379/version");
         let with = |name: &str| {
             let files =
-                format!("--cert cluster/hosts/a/{name}.pem --key cluster/hosts/a/{name}.key");
+                format!("--cert my-cluster/hosts/a/{name}.pem --key my-cluster/hosts/a/{name}.key");
             self.machines.shell(&format!("{etcd} {files}"))
         };
         with("storage")?;
@@ -135,7 +135,9 @@ impl Trial {
             self.python.request("progress")?;
         }
         self.machines.bring_back(host, loss)?;
-        self.settle(&format!("{host} was {loss:?}"), &FIRST_HOSTS)
+        self.settle(&format!("{host} was {loss:?}"), &FIRST_HOSTS)?;
+        // A clean status must mean that the copies are back. This reads every one.
+        cluster_command(&self.machines, host, "check").map(drop)
     }
 
     /// Old and new topics work, and the status knows that the cluster can lose no other machine.
@@ -170,12 +172,20 @@ impl Trial {
         self.machines.add_empty("c")?;
         self.machines.install("c", "hulse", hulse)?;
         let [replace] = self.page.blocks("Replacing it")?;
+        self.expect_refusal(&replace.replace(" --replace", ""), "has run before")?;
         self.machines.shell(&replace)?;
         self.settle("c is replaced", &FIRST_HOSTS)?;
-        if self.machines.shell(&replace).is_ok() {
-            bail!("--replace was accepted on a machine with data");
+        self.expect_refusal(&replace, "has data")?;
+        let [generate, install, _] = self.page.blocks("Set-up")?;
+        let of_other = (generate + &install).replace("my-cluster", "other");
+        self.expect_refusal(&of_other, "for another cluster")
+    }
+
+    fn expect_refusal(&self, script: &str, cause: &str) -> Result<()> {
+        match self.machines.shell(script) {
+            Err(error) if format!("{error:#}").contains(cause) => Ok(()),
+            outcome => bail!("expected '{cause}', but got {outcome:?}"),
         }
-        Ok(())
     }
 
     fn add_and_renew(&mut self, hulse: &Path) -> Result<()> {

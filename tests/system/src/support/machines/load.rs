@@ -8,7 +8,7 @@ use xtask::client_setup;
 use xtask::workspace::Workspace;
 
 /// What the manual gives an application.
-const CREDENTIALS: [&str; 2] = ["cluster/admin/ca.pem", "shop.jwt"];
+const CREDENTIALS: [&str; 2] = ["my-cluster/admin/ca.pem", "shop.jwt"];
 
 fn service_url(hosts: &[&str]) -> String {
     let addresses = Vec::from_iter(hosts.iter().map(|host| format!("{host}:6651")));

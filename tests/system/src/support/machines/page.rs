@@ -12,7 +12,7 @@ use xtask::workspace::Workspace;
 const PAGE: &str = "docs/operate/three-machines.md";
 
 /// The start of an administrator's command.
-pub const ADMIN: &str = "PULSAR_CLIENT_CONF=cluster/admin/client.conf hulse";
+pub const ADMIN: &str = "PULSAR_CLIENT_CONF=my-cluster/admin/client.conf hulse";
 
 /// The page's text.
 pub struct Page(String);
@@ -65,8 +65,8 @@ pub fn status(machines: &Machines, host: &str) -> Result<Value> {
 
 /// Gives each of the first hosts a third of the bundles at once, which load balancing does in minutes.
 pub fn spread_topics(machines: &Machines) -> Result<()> {
-    let get = "curl --silent --fail --location-trusted --noproxy '*' --cacert cluster/admin/ca.pem \
-        --header \"Authorization: Bearer $(cat cluster/admin/admin.jwt)\" \
+    let get = "curl --silent --fail --location-trusted --noproxy '*' --cacert my-cluster/admin/ca.pem \
+        --header \"Authorization: Bearer $(cat my-cluster/admin/admin.jwt)\" \
         https://a:8443/admin/v2/namespaces/public/default/bundles";
     let bundles: Value = serde_json::from_str(&machines.shell(get)?)?;
     let boundaries: Vec<String> = serde_json::from_value(bundles["boundaries"].clone())?;

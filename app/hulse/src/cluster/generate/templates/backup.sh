@@ -4,7 +4,7 @@ set -eu
 set -a
 # shellcheck source=/dev/null
 . /etc/hulse-cluster/host.env
-ETCDCTL_ENDPOINTS="https://$HULSE_MACHINE:2379"
+export ETCDCTL_ENDPOINTS="https://$HULSE_MACHINE:2379"
 # A member that is cut off would replace good backups with its outdated data.
 etcdctl endpoint health
 mkdir -p /var/lib/hulse-cluster/backups

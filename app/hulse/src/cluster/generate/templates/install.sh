@@ -27,6 +27,12 @@ retry() {
     "$@"
 }
 
+# Only a member that has run has a client URL. At the first set-up, nobody may answer.
+has_etcd_member_run() {
+    ETCDCTL_CACERT=storage-ca.pem ETCDCTL_CERT=storage.pem ETCDCTL_KEY=storage.key \
+        etcdctl --dial-timeout=2s --command-timeout=2s member list 2>/dev/null | grep -qF "https://$HULSE_MACHINE:2379"
+}
+
 replace_etcd_member() {
     peer="https://$HULSE_MACHINE:2380"
     members=$(retry etcdctl member list)
@@ -50,8 +56,13 @@ done
 if [ -e "$settings/host.env" ] && ! grep -qxF "HULSE_MACHINE=$HULSE_MACHINE" "$settings/host.env"; then
     fail "this folder is for $HULSE_MACHINE, but $settings is that of another host"
 fi
-if $is_replacing && { [ -e "$data/etcd" ] || [ -e "$data/bookie" ]; }; then
-    fail "--replace is for an empty machine, but $data has data"
+if [ -e "$settings/storage-ca.pem" ] && ! cmp -s storage-ca.pem "$settings/storage-ca.pem"; then
+    fail "this folder is for another cluster than $settings; run 'hulse cluster generate' on the directory of the first run"
+fi
+if [ -e "$data/etcd" ] || [ -e "$data/bookie/COOKIE" ]; then
+    ! $is_replacing || fail "--replace is for an empty machine, but $data has data"
+elif ! $is_replacing && [ -e etcd.env ] && has_etcd_member_run; then
+    fail "$HULSE_MACHINE has run before, but $data is empty; mount its disk, or add --replace if that is lost"
 fi
 
 id hulse-cluster >/dev/null 2>&1 ||
