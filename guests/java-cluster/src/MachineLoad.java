@@ -31,6 +31,8 @@ import org.apache.pulsar.client.api.SubscriptionType;
 public final class MachineLoad {
     private static final int TOPICS = 12;
     private static final int SEND_INTERVAL_MS = 100;
+    /** With default timeouts, a client needs minutes to leave a silent machine. */
+    private static final int WAIT_MS = 300_000;
 
     private final PulsarClient client;
     private final String prefix;
@@ -75,16 +77,18 @@ public final class MachineLoad {
         }
 
         void awaitFirst(int count, Set<Integer> numbers, String what) throws Exception {
-            AtomicInteger next = new AtomicInteger();
-            Commands.await(() -> "message " + next + " of " + name + " to be " + what, () -> {
-                if (failure != null) {
-                    throw new AssertionError("a send has failed: " + failure);
+            long started = System.nanoTime();
+            for (int number = 0; number < count; number++) {
+                while (!numbers.contains(number)) {
+                    if (failure != null) {
+                        throw new AssertionError("a send has failed: " + failure);
+                    }
+                    if (millisSince(started) > WAIT_MS) {
+                        throw new AssertionError("message " + number + " of " + name + " was not " + what);
+                    }
+                    Thread.sleep(10);
                 }
-                while (numbers.contains(next.get())) {
-                    next.incrementAndGet();
-                }
-                return next.get() >= count;
-            });
+            }
         }
 
         void awaitDelivery(int count) throws Exception {
