@@ -74,7 +74,8 @@ pub fn check_placement(world: &World) {
 
 /// Fails with a ledger whose copies could be on more racks.
 pub(super) fn check_spread(world: &World, site: &Site) -> Result<(), String> {
-    if !world.has(Racks) {
+    // Only Hulse's bookies run this audit.
+    if !world.has(Racks) || world.has(Switch::ApacheBookies) {
         return Ok(());
     }
     let mut bookies = site.all(Role::Bookie);

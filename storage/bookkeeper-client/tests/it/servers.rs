@@ -198,11 +198,11 @@ fn a_ledger_survives_dying_bookies_and_is_repaired_by_auto_recovery() {
         session.append(&mut ledger, 1);
         session.stats().writable_bookies == 2
     });
-    let error = session.create().unwrap_err().to_string();
-    assert!(
-        error.contains("needs 3 writable bookies, found 2"),
-        "{error}"
-    );
+    // A new ledger names a dead bookie, and Apache's auto-recovery must be able to repair that too.
+    let mut second = session.create().unwrap();
+    session.append(&mut second, 10);
+    session.seal(&second);
+    assert_eq!(session.bookies_of(second.id).len(), 3);
     session.append(&mut ledger, 100);
 
     // Auto-recovery fences an open ledger on a dead bookie only after its grace period.
@@ -224,7 +224,8 @@ fn a_ledger_survives_dying_bookies_and_is_repaired_by_auto_recovery() {
     });
     session.seal(&ledger);
     wait_until("auto-recovery", || {
-        let named = session.bookies_of(ledger.id);
+        let mut named = session.bookies_of(ledger.id);
+        named.extend(session.bookies_of(second.id));
         !bookies[..2]
             .iter()
             .any(|dead| named.contains(dead.address()))
