@@ -29,8 +29,9 @@ grow() {
 new=${1:-}
 # A member with data has joined, and the first one may need it for a quorum.
 [ -z "$new" ] || [ ! -e /var/lib/etcd/data ] || exit 0
-for _ in $(seq 120); do
-    grow && exit 0
+attempts=0
+until grow; do
+    attempts=$((attempts + 1))
+    [ $attempts -lt 120 ] || exit 1
     sleep 1
 done
-exit 1

@@ -109,11 +109,15 @@ impl Trial {
     }
 
     fn upgrade(&mut self, hulse: &Path) -> Result<()> {
-        let [restart] = self.page.blocks("Upgrading")?;
+        let [restart, repair] = self.page.blocks("Upgrading")?;
         for host in FIRST_HOSTS {
             self.machines.install(host, "hulse", hulse)?;
             let restart = restart.replace("root@a", &format!("root@{host}"));
             self.machines.shell(&restart)?;
+            eventually(|| {
+                self.machines.shell(&repair)?;
+                page::expect_clean(&self.machines, &FIRST_HOSTS)
+            })?;
             self.settle(&format!("{host} is upgraded"), &FIRST_HOSTS)?;
         }
         Ok(())

@@ -79,21 +79,23 @@ pub fn spread_topics(machines: &Machines) -> Result<()> {
     Ok(())
 }
 
-/// Waits until all hosts serve, all copies exist, and no single loss would do harm.
 pub fn wait_until_clean(machines: &Machines, hosts: &[&str]) -> Result<()> {
-    eventually(|| {
-        let status = status(machines, hosts[0])?;
-        let list = |key: &str| status[key].as_array().cloned().unwrap_or_default();
-        let is_writable = |bookie: &&Value| bookie["state"] == "writable";
-        let harmful = &status["singleLosses"]["harmful"];
-        let is_clean = list("brokers").len() == hosts.len()
+    eventually(|| expect_clean(machines, hosts))
+}
+
+/// Fails unless all hosts serve, all copies exist, and no single loss would do harm.
+pub fn expect_clean(machines: &Machines, hosts: &[&str]) -> Result<()> {
+    let status = status(machines, hosts[0])?;
+    let list = |key: &str| status[key].as_array().cloned().unwrap_or_default();
+    let is_writable = |bookie: &&Value| bookie["state"] == "writable";
+    let harmful = &status["singleLosses"]["harmful"];
+    let is_clean = list("brokers").len() == hosts.len()
             && list("bookies").iter().filter(is_writable).count() == hosts.len()
             && list("bookies").iter().all(|bookie| bookie["rebuilding"] == false)
             && status["underReplicated"]["count"] == 0
             && list("problems").is_empty()
             // An earlier release does not say.
             && (harmful.is_null() || *harmful == json!([]));
-        ensure!(is_clean, "the status is not clean: {status:#}");
-        Ok(())
-    })
+    ensure!(is_clean, "the status is not clean: {status:#}");
+    Ok(())
 }
