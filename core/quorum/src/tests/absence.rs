@@ -23,8 +23,8 @@ fn with_one_down() -> Cluster {
 #[test]
 fn an_ack_quorum_is_enough_for_a_new_ledger() {
     let mut cluster = with_one_down();
-    let newcomer = cluster.add_client();
-    let ledger = cluster.create_as(newcomer, quorum(3, 3, 2)).unwrap();
+    let second_client = cluster.add_client();
+    let ledger = cluster.create_as(second_client, quorum(3, 3, 2)).unwrap();
     assert!(cluster.ensemble(ledger).contains(&2));
     let ledger = cluster.filled(quorum(3, 3, 2), 2);
     cluster.conditions[2] = Condition::Up;
