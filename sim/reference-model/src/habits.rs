@@ -28,13 +28,14 @@ impl Model {
     }
 
     /// A plain cumulative ack covers what an earlier connection has acknowledged in a transaction
-    /// without a receipt.
+    /// without an answer.
     pub(crate) fn see_plain_cumulative_ack(&mut self, session: &Session, last: Place) {
         let is_unanswered = |ack: &Ack| {
             let (log, place) = ack.copy;
             ack.transaction.is_some()
                 && ack.is_cumulative
                 && ack.confirmed_at.is_none()
+                && !ack.is_refused
                 && ack.session < session.started
                 && log == session.log
                 && place < last

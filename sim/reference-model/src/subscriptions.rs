@@ -145,6 +145,7 @@ pub(crate) struct Ack {
     pub is_sent: bool,
     pub sent_at: Duration,
     pub confirmed_at: Option<Duration>,
+    pub is_refused: bool,
 }
 
 impl Model {
@@ -286,6 +287,7 @@ impl Model {
                 is_sent: true,
                 sent_at: self.now,
                 confirmed_at: None,
+                is_refused: false,
             };
             self.progress(session.subscription, delivery.id)
                 .acks
@@ -304,6 +306,15 @@ impl Model {
         for id in ids {
             let acks = self.progress(session.subscription, *id).acks.iter_mut();
             (acks.filter(|it| it.sent_at == sent_at)).for_each(|it| it.confirmed_at = Some(now));
+        }
+    }
+
+    /// The ack of `sent_at` is answered with an error, so the broker has seen it.
+    pub fn refuse_ack(&mut self, session: &Session, ids: &[MessageId], sent_at: Duration) {
+        for id in ids {
+            for ack in &mut self.progress(session.subscription, *id).acks {
+                ack.is_refused |= ack.sent_at == sent_at;
+            }
         }
     }
 

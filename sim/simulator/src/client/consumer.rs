@@ -566,6 +566,10 @@ impl Consumer<'_> {
             self.receiver.name(),
             response.message
         );
+        if response.error.is_some() {
+            self.world
+                .model(|model| model.refuse_ack(self.session(), &ids, ack.sent_at));
+        }
         match (response.error, ack.part) {
             (None, part) => {
                 self.world
