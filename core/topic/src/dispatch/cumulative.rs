@@ -360,7 +360,7 @@ impl Dispatcher {
             }
         }
         self.rollbacks
-            .get_or_start(consumer, sent, self.cursor.get_mut())
+            .get_or_start(consumer, sent, &self.damaged, self.cursor.get_mut())
     }
 
     /// Call before the first delivery after a load. Returns the last entry that a consumer may have
@@ -369,7 +369,7 @@ impl Dispatcher {
         *self.sent_before_rewind.get_or_insert_with(|| {
             let end = view.entry_ranges.end();
             self.rollbacks
-                .restore(Place::after(end), self.cursor.get_mut());
+                .restore(Place::after(end), &self.damaged, self.cursor.get_mut());
             end
         })
     }

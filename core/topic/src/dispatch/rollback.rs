@@ -158,6 +158,17 @@ impl Rollback {
         }
     }
 
+    /// The consumer may or may not have been sent further copies of these messages by now.
+    pub fn on_possibly_sent(&mut self, messages: &Places) {
+        if messages.is_empty() {
+            return;
+        }
+        for mut progress in self.possibilities.clone() {
+            progress.ahead.extend(messages.ranges());
+            self.add(progress);
+        }
+    }
+
     /// Moves on to the copy that a cumulative ack names. For an ack in a transaction, call
     /// [`Self::on_held`] or [`Self::on_refused`] next.
     pub fn on_ack(&mut self, named: Named) {

@@ -3,6 +3,7 @@
 pub(super) mod stored;
 
 use super::consumer::Identity;
+use super::damaged::Damaged;
 use super::places::{Place, Places, entry};
 use super::rollback::{Named, Rollback};
 use hulse_cursor::Cursor;
@@ -55,7 +56,7 @@ pub(super) struct ConsumerRollback {
 }
 
 impl ConsumerRollback {
-    fn new(consumer: Identity, sent: Sent, cursor: &Cursor) -> ConsumerRollback {
+    fn new(consumer: Identity, sent: Sent, damaged: &Damaged, cursor: &Cursor) -> ConsumerRollback {
         let mut own = ConsumerRollback {
             consumer,
             rollback: Rollback::new(),
@@ -70,8 +71,16 @@ impl ConsumerRollback {
             waits_until: None,
             repeated_for: None,
         };
-        own.rollback.on_sent(Place::FIRST..sent.before_rewind);
-        own.rollback.on_sent(Place::FIRST..sent.since_rewind);
+        for end in [sent.before_rewind, sent.since_rewind] {
+            own.rollback.on_sent(Place::FIRST..end);
+            // A damaged message is sent again behind later ones. An ack of that copy must not pass for
+            // one of a copy that follows the abort.
+            let mut sent_again = Places::default();
+            for position in damaged.before(end.position.after(), Some(consumer)) {
+                sent_again.insert(entry(position));
+            }
+            own.rollback.on_possibly_sent(&sent_again.before(end));
+        }
         let failures = Failures::of(consumer, cursor);
         let held = cursor
             .pending_acks()
@@ -242,7 +251,7 @@ pub(super) struct Rollbacks(Vec<ConsumerRollback>);
 
 impl Rollbacks {
     /// Call once after a load, before anything is sent. The log ends before `end`.
-    pub fn restore(&mut self, end: Place, cursor: &mut Cursor) {
+    pub fn restore(&mut self, end: Place, damaged: &Damaged, cursor: &mut Cursor) {
         for consumer in stored::consumers(cursor) {
             let before_rewind = match Failures::of(consumer, cursor) {
                 // A held ack is later than the failures, and can still be aborted.
@@ -255,6 +264,7 @@ impl Rollbacks {
                     before_rewind,
                     since_rewind: Place::FIRST,
                 },
+                damaged,
                 cursor,
             );
         }
@@ -276,11 +286,12 @@ impl Rollbacks {
         &mut self,
         consumer: Identity,
         sent: Sent,
+        damaged: &Damaged,
         cursor: &mut Cursor,
     ) -> &mut ConsumerRollback {
         let own = match self.0.iter().position(|own| own.consumer == consumer) {
             Some(index) => self.0.remove(index),
-            None => ConsumerRollback::new(consumer, sent, cursor),
+            None => ConsumerRollback::new(consumer, sent, damaged, cursor),
         };
         if self.0.len() == CONSUMERS_MAX {
             Failures::remove(self.0.remove(0).consumer, cursor);

@@ -313,6 +313,29 @@ fn a_damaged_message_is_not_certain() {
     assert_eq!(cluster.backlog_of("sub"), 2);
 }
 
+/// The copy that has replaced a damaged one is in the consumer's queue before those that the abort sends.
+#[test]
+fn an_ack_of_a_replaced_message_does_not_take_an_aborted_one() {
+    for is_loaded_again in [false, true] {
+        let mut cluster = cluster();
+        let sent = cluster.publish_many(A, 3);
+        cluster.connect(Exclusive);
+        let report = TopicCommand::ChecksumMismatch {
+            consumer_id: 2,
+            positions: vec![sent[1]],
+        };
+        assert_eq!(positions(&cluster.send(A, report)), [sent[1]]);
+        cluster.process_to(sent[2], false);
+        if is_loaded_again {
+            cluster.admin_op(A, AdminOp::Unload);
+            cluster.subscribe(A, Exclusive);
+            cluster.send(A, flow(2));
+        }
+        cluster.send(A, ack_up_to(sent[1]));
+        assert_eq!(cluster.backlog_of("sub"), 2, "{is_loaded_again}");
+    }
+}
+
 #[test]
 fn an_abort_returns_no_plain_index_acks_although_the_broker_ignores_them() {
     for (kind, are_plain_first) in [(Shared, true), (Shared, false), (Exclusive, false)] {
