@@ -70,6 +70,11 @@ impl Forgotten {
         (self.up_to, self.length)
     }
 
+    /// The index knows of every last chunk after this position.
+    pub fn up_to(&self) -> Position {
+        self.up_to
+    }
+
     /// Call when the index loses, or finds that it lacks, a message that ends here.
     pub fn add(&mut self, end: Position, length: u64) {
         (self.up_to, self.length) = (self.up_to.max(end), self.length.max(length));

@@ -115,9 +115,19 @@ impl ChunkIndex {
                 .after(*position)
                 .first()
                 .is_none_or(|next| *next > up_to);
-            is_latest && message.end() > up_to
+            is_latest && self.may_end_after(message, up_to)
         });
         cut.map(|(_, message)| message)
+    }
+
+    /// Whether the last chunk of a message is, or may be, after this position.
+    #[must_use]
+    pub fn may_end_after(&self, message: &ChunkedMessage, position: Position) -> bool {
+        if message.state == State::Fragment && !self.is_replaying() {
+            // If a fragment has an end, the index has forgotten it.
+            return message.last().max(self.forgotten.up_to()) > position;
+        }
+        message.end() > position
     }
 
     /// The messages that have begun by `after`, and end after it up to `up_to`.

@@ -227,10 +227,11 @@ impl Dispatcher {
         given_back: Vec<(Position, Part)>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
+        let settled_to = self.settled_to(target.position, view);
         let mut obstacles = Obstacles {
             pending_acks: self.cursor().pending_acks(),
-            settled_to: self.cursor.settled_to(),
-            cut_messages: self.messages_cut_by_ack(target.position, view),
+            settled_to,
+            cut_messages: self.messages_cut_by_ack(settled_to, target.position, view),
             given_back: Vec::new(),
         };
         for (position, part) in given_back {
@@ -245,16 +246,27 @@ impl Dispatcher {
         self.take_range(&plan, view)
     }
 
+    /// Where an ack up to `up_to` can start. The earlier chunks that are left are taken along with their
+    /// last one. If the index has forgotten the oldest, or given up its message, nothing would take it.
+    fn settled_to(&self, up_to: Position, view: &TopicView<'_>) -> Option<Position> {
+        let settled_to = self.cursor.settled_to()?;
+        let oldest = view.entry_ranges.next_valid(self.cursor().mark_delete())?;
+        let message = view.message(oldest)?;
+        let ends_in_range = settled_to < message.end() && message.end() <= up_to;
+        (ends_in_range || view.chunks?.may_end_after(message, up_to)).then_some(settled_to)
+    }
+
     /// The messages that are cut by either end of the range of an ack up to `up_to`.
     fn messages_cut_by_ack<'a>(
         &self,
+        settled_to: Option<Position>,
         up_to: Position,
         view: &TopicView<'a>,
     ) -> Vec<CutMessage<'a>> {
         let Some(index) = view.chunks else {
             return Vec::new();
         };
-        if let Some(settled_to) = self.cursor.settled_to() {
+        if let Some(settled_to) = settled_to {
             let begun_earlier = index.ending_across(settled_to, up_to);
             let messages = begun_earlier.chain(index.cut_at(settled_to, up_to));
             return messages.map(CutMessage::from).collect();

@@ -5,11 +5,13 @@ use super::fixture::{
     Fixture, add_producer, at, chunk_entry, code, compacted_ledger, sized_chunk_entry, subscribe,
 };
 use super::inbound_replication::connect_replicator;
+use super::replicated_subscriptions::{receive, update};
 use super::subscription_control::{redrive, returned};
 use bytes::Bytes;
 use hulse_events::AckKind::{Cumulative, Individual};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
 use hulse_events::dead_letter::COPY_UUID_PREFIX;
+use hulse_events::replication::Remotes;
 use hulse_events::{
     AddConsumer, AdminOp, BacklogQuota, BacklogQuotaPolicy, Control, ErrorCode, Expiry, SeekTarget,
     SessionEvent, TopicCommand,
@@ -1224,4 +1226,44 @@ fn a_held_chunk_is_stored_although_other_producers_are_disconnected() {
         matches!(events[..], [SessionEvent::Stored { .. }]),
         "{events:?}"
     );
+}
+
+/// The update of a replicated subscription, or any other cumulative ack without a consumer that reads.
+fn ack_as_another_cluster(fixture: &mut Fixture, entry: i64) {
+    receive(fixture, "east", update("sub", &[("standalone", at(entry))]));
+}
+
+fn first_unacked(fixture: &Fixture) -> i64 {
+    let mut all = fixture.topic.stats().subscriptions.into_iter();
+    let found = all.find(|subscription| subscription.name == "sub");
+    found.unwrap().mark_delete.entry + 1
+}
+
+#[test]
+fn a_later_ack_takes_the_first_chunk_of_a_message_that_the_index_has_forgotten_meanwhile() {
+    let mut fixture = Fixture::with(|settings| {
+        settings.chunks_kept = 2;
+        settings.replicators.remotes = Remotes::Known(["east".to_owned()].into());
+    });
+    connect_replicator(&mut fixture, 3, "east", true);
+    fixture.publish_many(0);
+    publish(&mut fixture, "A0 B0 B1");
+    ack_as_another_cluster(&mut fixture, 2);
+    assert_eq!(first_unacked(&fixture), 0);
+    publish(&mut fixture, "A1 C0 C1 D0 D1 E0 E1 F0 F1");
+    ack_as_another_cluster(&mut fixture, 12);
+    assert!(first_unacked(&fixture) > 12);
+}
+
+#[test]
+fn an_ack_takes_an_old_message_without_an_end_once_it_has_passed_all_old_entries() {
+    let mut fixture = with_old_message("B0 B1");
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 2);
+    (0..3).for_each(|_| fixture.advance(300_000));
+    fixture.publish_many(1);
+    for (entry, expected) in [(40, 0), (42, 43)] {
+        fixture.ack_with(1, 1, Some(1), Cumulative, at(entry), None);
+        assert_eq!(first_unacked(&fixture), expected);
+    }
 }
