@@ -20,7 +20,7 @@ use hulse_events::transactions::CURSOR_NAME as TRANSACTIONS_CURSOR;
 use hulse_events::{AckKind, CursorProperty, CursorRole, OnHandBack, SavedCursor};
 use hulse_managed_ledger::Settings;
 use hulse_managed_ledger::formats::compacted;
-use hulse_managed_ledger::formats::cursor_node::CursorNode;
+use hulse_managed_ledger::formats::cursor_node::{self, CursorNode};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_managed_ledger::record::{self, Kind, Part};
 use hulse_model::name::{url_decode, url_encode};
@@ -358,7 +358,7 @@ async fn write_cursor(pass: &Pass<'_>, settings: &Settings, snapshot: Bytes) -> 
     }
     Ok(CursorNode::InLedger {
         ledger: writer.close().await?.ledger,
-        fallback: None,
+        fallback: cursor_node::fallback_of(&snapshot, settings.node_snapshot_bytes_max),
         previous: Vec::new(),
     }
     .encode(pass.now))

@@ -3,17 +3,13 @@
 use super::{CursorWriter, Fenced, Records, Step};
 use crate::context::{Context, TRIES_MAX};
 use crate::cursor_ledger::CursorLedger;
-use crate::formats::cursor_node::CursorNode;
+use crate::formats::cursor_node::{self, CursorNode};
 use crate::node_write::Progress;
 use crate::store::StoreError;
 use crate::store::StoreReply::{self, Ledger};
 use bytes::Bytes;
-use hulse_cursor::Cursor;
 use hulse_events::log::OpId;
 use hulse_model::ledger::{LedgerError, LedgerReply};
-
-/// A quarter of what a metadata store takes.
-const OUTLINE_BYTES_MAX: usize = 256 * 1024;
 
 impl CursorWriter {
     pub(super) fn handle_step_reply(
@@ -152,14 +148,9 @@ impl CursorWriter {
         }
     }
 
-    /// The ledger's first snapshot, or else its outline, if that is small enough for the node.
     fn fallback_of(&self, records: &Records) -> Option<Bytes> {
         let (_, first) = records.first()?;
-        if first.len() <= self.settings.node_snapshot_bytes_max {
-            return Some(first.clone());
-        }
-        let outline = Cursor::restore(first, &[]).ok()?.outline().snapshot_bytes();
-        (outline.len() <= OUTLINE_BYTES_MAX).then_some(outline)
+        cursor_node::fallback_of(first, self.settings.node_snapshot_bytes_max)
     }
 
     pub(super) fn on_appended(

@@ -7,8 +7,24 @@
 use super::proto::ManagedCursorInfo;
 use super::{FormatError, compressed};
 use bytes::Bytes;
+use hulse_cursor::Cursor;
 use hulse_model::WallTime;
 use prost::Message;
+
+/// A quarter of what a metadata store takes.
+const OUTLINE_BYTES_MAX: usize = 256 * 1024;
+
+/// What a node keeps of the first snapshot of its ledger: all of it, or else its outline, without which
+/// the loss of the ledger would take the subscription's properties along.
+#[must_use]
+pub fn fallback_of(snapshot: &Bytes, snapshot_bytes_max: usize) -> Option<Bytes> {
+    if snapshot.len() <= snapshot_bytes_max {
+        return Some(snapshot.clone());
+    }
+    let cursor = Cursor::restore(snapshot, &[]).ok()?;
+    let outline = cursor.outline().snapshot_bytes();
+    (outline.len() <= OUTLINE_BYTES_MAX).then_some(outline)
+}
 
 /// The contents of a cursor's node.
 #[derive(Clone, Debug, PartialEq)]

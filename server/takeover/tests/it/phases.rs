@@ -1,6 +1,7 @@
 //! The order of the commands, and kills in between.
 
 use crate::cluster::{Cluster, PLAIN, RELEASES};
+use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_managed_ledger::formats::proto::{ManagedCursorInfo, ManagedLedgerInfo};
 use hulse_model::paths::{TAKEOVER, topic_of_log};
@@ -91,6 +92,23 @@ fn a_takeover_deletes_nothing_and_locks_pulsar_out_until_it_is_undone() {
         }
         cluster.run(Undo);
         assert_same(&cluster, &original, release);
+    }
+}
+
+#[test]
+fn a_cursor_that_is_converted_into_a_ledger_keeps_its_outline_in_the_node() {
+    let mut cluster = Cluster::of(RELEASES[0]);
+    cluster.settings.ledgers.node_snapshot_bytes_max = 0;
+    cluster.run(Run);
+    let nodes = cluster.nodes();
+    let prefix = format!("{PLAIN}/");
+    let cursors = Vec::from_iter(nodes.iter().filter(|(path, _)| path.starts_with(&prefix)));
+    assert!(!cursors.is_empty());
+    for (path, value) in cursors {
+        let Ok(CursorNode::InLedger { fallback, .. }) = CursorNode::decode(value) else {
+            panic!("{path} has no ledger");
+        };
+        assert!(fallback.is_some(), "{path}");
     }
 }
 
