@@ -393,6 +393,7 @@ impl Consumer<'_> {
                     self.world
                         .model(|model| model.see_dropped(self.session(), id, DUPLICATE_FILTER));
                 }
+                self.state.doubts.on_dropped(message);
             } else if self.is_exhausted(&message) {
                 self.redeliver_after(message, Duration::ZERO);
             } else {

@@ -35,11 +35,9 @@ impl Doubts {
             // Libraries round a plain ack to the end of a batch.
             self.has_rewound || self.has_batches
         };
-        // Of an aborted individual ack, a cursor stores only the entry.
-        let highest_entry = self.highest_in_transaction.map(|(entry, _)| entry);
         let mut left = Vec::new();
         for message in &ack.messages {
-            if is_ambiguous && Some(message.delivery.place.0) <= highest_entry {
+            if is_ambiguous && self.may_be_given_back(message) {
                 left.push(message.delivery.id);
                 self.left.insert(message.delivery.place, message.clone());
             }
@@ -49,6 +47,19 @@ impl Doubts {
             self.highest_in_transaction = self.highest_in_transaction.max(named);
         }
         left
+    }
+
+    /// The library has dropped this copy as a duplicate, so no ack will show that it has arrived.
+    pub fn on_dropped(&mut self, message: Received) {
+        if (self.has_rewound || self.has_batches) && self.may_be_given_back(&message) {
+            self.left.insert(message.delivery.place, message);
+        }
+    }
+
+    fn may_be_given_back(&self, message: &Received) -> bool {
+        // Of an aborted individual ack, a cursor stores only the entry.
+        let highest_entry = self.highest_in_transaction.map(|(entry, _)| entry);
+        Some(message.delivery.place.0) <= highest_entry
     }
 
     /// All messages that its acks may have left.
