@@ -119,6 +119,18 @@ impl PendingAcks {
         held.take_while(move |position| *position <= up_to)
     }
 
+    /// The individual acks of the entries after `after` up to `up_to`.
+    pub fn individual_holds(
+        &self,
+        after: Position,
+        up_to: Position,
+    ) -> impl Iterator<Item = &Hold> {
+        let later = self.individual.range((after.after(), TxnId::default())..);
+        later
+            .map(|(_, hold)| hold)
+            .take_while(move |hold| hold.position <= up_to)
+    }
+
     /// Whether one individual ack holds this entry without naming its messages.
     #[must_use]
     pub fn holds_whole(&self, position: Position) -> bool {

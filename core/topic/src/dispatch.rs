@@ -145,6 +145,10 @@ pub(crate) struct Dispatcher {
     rollbacks: rollbacks::Rollbacks,
     /// The last entry that was sent before the latest rewind. `None` until it is first needed after a load.
     sent_before_rewind: Option<Position>,
+    /// The last entry that an active consumer has got in the order of the log, since the latest rewind.
+    sent_in_order_to: Position,
+    /// An active consumer has got a batch since the load.
+    has_sent_batches: bool,
     damaged: damaged::Damaged,
     ignored_index_acks: index_acks::IgnoredIndexAcks,
     delayed: DelayedTracker,
@@ -175,6 +179,8 @@ impl Dispatcher {
             outstanding: Outstanding::default(),
             rollbacks: Default::default(),
             sent_before_rewind: None,
+            sent_in_order_to: Position::EARLIEST,
+            has_sent_batches: false,
             damaged: damaged::Damaged::load(&cursor),
             ignored_index_acks: Default::default(),
             delayed: DelayedTracker::new(&cursor),
@@ -257,6 +263,7 @@ impl Dispatcher {
             *sent = self.reader.offered_to().max(*sent);
         }
         self.rollbacks.on_rewind();
+        self.sent_in_order_to = Position::EARLIEST;
         // Their messages come again, and may then be acknowledged in a transaction.
         self.ignored_index_acks = Default::default();
         let has_policy = !self.mode.is_single_active();
@@ -290,7 +297,6 @@ impl Dispatcher {
         }
         self.delayed.forget_releases(self.cursor.get_mut());
         self.rollbacks.clear(self.cursor.get_mut());
-        self.damaged.clear();
         self.filters.clear_history();
         self.resume(settings);
     }

@@ -29,7 +29,7 @@ impl Model {
 
     /// A plain cumulative ack covers what an earlier connection has acknowledged in a transaction
     /// without an answer.
-    pub(crate) fn see_plain_cumulative_ack(&mut self, session: &Session, last: Place) {
+    pub fn see_plain_cumulative_ack(&mut self, session: &Session, last: Place) {
         let is_unanswered = |ack: &Ack| {
             let (log, place) = ack.copy;
             ack.transaction.is_some()
@@ -66,6 +66,12 @@ impl Model {
         }
         // As in Pulsar, such an ack undoes a seek.
         self.process(session, &rewound);
+    }
+
+    /// Whether any consumer of a subscription has acknowledged a message in a transaction.
+    pub fn was_acked_in_transaction(&self, subscription: usize, id: MessageId) -> bool {
+        let progress = self.subscriptions[subscription].messages.get(&id);
+        progress.is_some_and(|progress| progress.acks.iter().any(|ack| ack.transaction.is_some()))
     }
 
     /// The known fault of a library's habits that may have kept a message from a subscription.

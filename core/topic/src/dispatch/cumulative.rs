@@ -346,12 +346,22 @@ impl Dispatcher {
         consumer: Identity,
         view: &TopicView<'_>,
     ) -> &mut ConsumerRollback {
+        self.rollback_at(consumer, self.reader.offered_to(), view)
+    }
+
+    /// Like [`Self::rollback_of`], if the active consumer has got the entries up to `sent_to`.
+    pub(super) fn rollback_at(
+        &mut self,
+        consumer: Identity,
+        sent_to: Position,
+        view: &TopicView<'_>,
+    ) -> &mut ConsumerRollback {
         let mut sent = Sent {
             before_rewind: Place::after(self.restore_rollbacks(view)),
             since_rewind: Place::FIRST,
         };
         if self.active_identity() == Some(consumer) {
-            sent.since_rewind = Place::after(self.reader.offered_to());
+            sent.since_rewind = Place::after(sent_to);
             // A consumer grants permits only as its application takes new copies. So it gets nothing
             // further while the application works on old ones, and an ack of a further message is not in doubt.
             let is_full = |active: &Consumer| active.permits <= 0 && active.totals.entries_out > 0;
@@ -359,8 +369,14 @@ impl Dispatcher {
                 sent.before_rewind = sent.before_rewind.min(sent.since_rewind);
             }
         }
-        self.rollbacks
-            .get_or_start(consumer, sent, &self.damaged, self.cursor.get_mut())
+        let cursor = self.cursor.get_mut();
+        let own = self
+            .rollbacks
+            .get_or_start(consumer, sent, &self.damaged, cursor);
+        if self.has_sent_batches {
+            own.on_batch();
+        }
+        own
     }
 
     /// Call before the first delivery after a load. Returns the last entry that a consumer may have

@@ -1,8 +1,8 @@
 //! The unacknowledged messages that a library has dropped unseen, because they were damaged on their way
 //! or arrived too slowly to be joined.
 //!
-//! That consumer's cumulative acks must leave them, also after a load. So the cursor has a property
-//! `hulse.damaged.LEDGER.ENTRY.CONSUMER` for each.
+//! That consumer's cumulative acks must leave them, also after a load or a seek, over which it may keep
+//! later messages. So the cursor has a property `hulse.damaged.LEDGER.ENTRY.CONSUMER` for each.
 
 use super::consumer::Identity;
 use hulse_chunks::ChunkedMessage;
@@ -116,10 +116,6 @@ impl Damaged {
 
     pub fn remove_consumer(&mut self, consumer: Identity) {
         self.remove_if(|key, _| key.consumer == consumer);
-    }
-
-    pub fn clear(&mut self) {
-        self.remove_if(|_, _| true);
     }
 
     /// Whether there is nothing to remove or to store.

@@ -6,6 +6,7 @@ use super::mode::Mode;
 use super::outstanding::{Row, State, Wait};
 use super::permits::{Disposition, PermitCost, compute_cost, replication_cost};
 use super::reader::Source;
+use super::rollbacks::stored;
 use super::{Dispatcher, PLACEHOLDER_POSITION, TopicView};
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
@@ -341,7 +342,7 @@ impl Dispatcher {
                 view.settings,
             );
         } else {
-            self.on_sent_to_active(at, source, position, view.settings);
+            self.on_sent_to_active(at, source, position, row.batch_size > 1, view);
         }
         if let Some(message) = self.message_to_join(source, position, view) {
             let identity = self.consumers[at].identity;
@@ -365,15 +366,35 @@ impl Dispatcher {
         at: usize,
         source: Source,
         position: Position,
-        settings: &TopicSettings,
+        is_batch: bool,
+        view: &TopicView<'_>,
     ) {
+        let consumer = self.consumers[at].identity;
         if source == Source::Replayed {
-            self.set_state(position, State::Unread, settings);
+            self.set_state(position, State::Unread, view.settings);
         }
-        if let Some(own) = self.rollbacks.get_mut(self.consumers[at].identity) {
+        self.has_sent_batches |= is_batch;
+        let previous = match source {
+            Source::New => std::mem::replace(&mut self.sent_in_order_to, position),
+            Source::Replayed => position.before(),
+        };
+        let held = self.held_between(previous, position);
+        // An abort concerns a consumer that lacks those messages, even if it is no longer active by then.
+        if !held.is_empty() && stored::individual_holder(self.cursor()) != Some(consumer) {
+            let sent_to = match source {
+                Source::New => previous,
+                Source::Replayed => self.sent_in_order_to,
+            };
+            self.rollback_at(consumer, sent_to, view)
+                .keep_past(position);
+        }
+        if let Some(own) = self.rollbacks.get_mut(consumer) {
+            if is_batch {
+                own.on_batch();
+            }
             match source {
-                Source::New => own.on_sent_in_order(position),
-                Source::Replayed => own.on_sent_again(position),
+                Source::New => own.on_sent_in_order(position, &held),
+                Source::Replayed => own.on_sent_again(position, &held),
             }
         }
     }

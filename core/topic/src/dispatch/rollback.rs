@@ -59,11 +59,32 @@ impl Named {
     }
 }
 
+/// Copies that were sent one after the other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Run {
+    copies: Range<Place>,
+    /// An ack may name them, but an ack that passes them does not show that they were processed.
+    is_doubtful: bool,
+}
+
+impl Run {
+    fn certain(copies: Range<Place>) -> Run {
+        Run {
+            copies,
+            is_doubtful: false,
+        }
+    }
+
+    fn part(&self, copies: Range<Place>) -> Run {
+        Run { copies, ..*self }
+    }
+}
+
 /// One possible place of the application among the copies that it was sent.
 #[derive(Clone, Debug, Default)]
 struct Progress {
     /// The runs of copies after that place, in the order in which they were sent.
-    ahead: VecDeque<Range<Place>>,
+    ahead: VecDeque<Run>,
     given_back: Places,
     /// Those of them whose next copy may be from before the abort, so that only a further one counts.
     with_old_copy: Places,
@@ -77,22 +98,29 @@ impl Progress {
     /// The progress after the application has come to a place in the run with this index.
     fn advanced(&self, index: usize, to: Place) -> Progress {
         let mut next = self.clone();
-        let Range { start, end } = self.ahead[index];
+        let reached = &self.ahead[index];
+        let Range { start, end } = reached.copies;
         let mut passed = Vec::from_iter(next.ahead.drain(..=index));
-        passed[index] = start..to;
+        passed[index] = reached.part(start..to);
         if to < end {
-            next.ahead.push_front(to..end);
+            next.ahead.push_front(reached.part(to..end));
         }
-        for run in passed {
+        for Run {
+            copies,
+            is_doubtful,
+        } in passed
+        {
             // A rewind sends everything again, so an abort need not return what came before it.
-            if run.start == Place::FIRST {
+            if copies.start == Place::FIRST {
                 next.passed = Places::default();
             }
-            for new_copies in next.with_old_copy.gaps(&run) {
-                next.given_back.remove(new_copies);
+            if !is_doubtful {
+                for new_copies in next.with_old_copy.gaps(&copies) {
+                    next.given_back.remove(new_copies);
+                }
+                next.with_old_copy.remove(copies.clone());
             }
-            next.with_old_copy.remove(run.clone());
-            next.passed.insert(run);
+            next.passed.insert(copies);
         }
         next
     }
@@ -111,7 +139,7 @@ impl Progress {
 
     fn is_in_order(&self) -> bool {
         let mut pairs = self.ahead.iter().zip(self.ahead.iter().skip(1));
-        pairs.all(|(run, next)| run.end <= next.start)
+        pairs.all(|(run, next)| run.copies.end <= next.copies.start)
     }
 }
 
@@ -150,10 +178,13 @@ impl Rollback {
         for progress in &mut self.possibilities {
             match progress.ahead.back_mut() {
                 // Two parts of a batch stay apart, because a plain ack can stand for either.
-                Some(last) if last.end == run.start && !run.start.is_within_batch() => {
-                    last.end = run.end
+                Some(Run {
+                    copies,
+                    is_doubtful: false,
+                }) if copies.end == run.start && !run.start.is_within_batch() => {
+                    copies.end = run.end
                 }
-                _ => progress.ahead.push_back(run.clone()),
+                _ => progress.ahead.push_back(Run::certain(run.clone())),
             }
         }
     }
@@ -164,7 +195,7 @@ impl Rollback {
             return;
         }
         for mut progress in self.possibilities.clone() {
-            progress.ahead.extend(messages.ranges());
+            progress.ahead.extend(messages.ranges().map(Run::certain));
             self.add(progress);
         }
     }
@@ -176,7 +207,7 @@ impl Rollback {
             progress
                 .ahead
                 .iter()
-                .filter_map(|run| named.reached_in(run))
+                .filter_map(|run| named.reached_in(&run.copies))
                 .count()
         };
         if self
@@ -190,7 +221,7 @@ impl Rollback {
         for progress in &mut before {
             progress.passed = Places::default();
             for (index, run) in progress.ahead.iter().enumerate() {
-                if let Some(reached) = named.reached_in(run) {
+                if let Some(reached) = named.reached_in(&run.copies) {
                     self.add(progress.advanced(index, reached));
                 }
             }
@@ -275,8 +306,31 @@ impl Rollback {
             progress.ahead = progress
                 .ahead
                 .iter()
-                .flat_map(|run| messages.gaps(run))
+                .flat_map(|run| messages.gaps(&run.copies).map(|copies| run.part(copies)))
                 .collect();
+            self.add(progress);
+        }
+    }
+
+    /// Only further copies of these messages count. While another consumer's transaction held them, they were
+    /// not sent, so a rewind has not replaced the copies that it has made the library drop.
+    pub fn doubt_copies(&mut self, messages: &Places) {
+        for mut progress in std::mem::take(&mut self.possibilities) {
+            for run in std::mem::take(&mut progress.ahead) {
+                let mut doubtful = Places::of(run.copies.clone());
+                let mut parts = Vec::new();
+                for copies in messages.gaps(&run.copies) {
+                    doubtful.remove(copies.clone());
+                    parts.push(run.part(copies));
+                }
+                let is_doubtful = true;
+                parts.extend(doubtful.ranges().map(|copies| Run {
+                    copies,
+                    is_doubtful,
+                }));
+                parts.sort_by_key(|part| part.copies.start);
+                progress.ahead.extend(parts);
+            }
             self.add(progress);
         }
     }
@@ -298,13 +352,14 @@ impl Rollback {
             end = progress
                 .ahead
                 .iter()
-                .map(|run| run.end)
+                .map(|run| run.copies.end)
                 .fold(end, Place::max);
         }
         merged.ahead = merged
             .given_back
             .gaps(&(Place::FIRST..end))
             .take(RUNS_MAX / 2)
+            .map(Run::certain)
             .collect();
         self.possibilities = vec![merged];
     }
@@ -331,8 +386,8 @@ impl Rollback {
         for progress in &self.possibilities {
             let mut missing = progress.given_back.clone();
             missing.insert_all(&self.to_repeat);
-            for run in &progress.ahead {
-                missing.remove(run.clone());
+            for run in progress.ahead.iter().filter(|run| !run.is_doubtful) {
+                missing.remove(run.copies.clone());
             }
             all.insert_all(&missing);
         }

@@ -1,4 +1,5 @@
-//! The [`Rollback`] of each consumer that has had an abort.
+//! The [`Rollback`] of each consumer that has had an abort, or that an abort may concern because it was sent
+//! past another's held messages.
 
 pub(super) mod stored;
 
@@ -10,11 +11,12 @@ use hulse_cursor::Cursor;
 use hulse_events::transactions::TxnId;
 use hulse_model::{AckSet, Instant, Position};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 use stored::Failures;
 
 /// Beyond this many consumers, the one with the oldest abort is forgotten.
-const CONSUMERS_MAX: usize = 8;
+const CONSUMERS_MAX: usize = 32;
 
 /// After a failed cumulative ack, later messages wait this long for the application to get through its
 /// queue. Sent earlier, they would land among the returned ones and cause further conflicts. A refusal
@@ -41,6 +43,8 @@ pub(super) struct ConsumerRollback {
     /// The end of what it had got before its latest abort.
     stale_to: Place,
     acks_cumulatively: bool,
+    /// It may have a batch, perhaps from an earlier connection.
+    may_have_batches: bool,
     /// The open transaction that holds its cumulative acks, and those that were refused one.
     holding: Option<TxnId>,
     refused: BTreeSet<TxnId>,
@@ -63,6 +67,7 @@ impl ConsumerRollback {
             sent_to: sent.since_rewind,
             stale_to: sent.before_rewind.max(sent.since_rewind),
             acks_cumulatively: false,
+            may_have_batches: false,
             holding: None,
             refused: BTreeSet::new(),
             held_to: Place::FIRST,
@@ -111,22 +116,31 @@ impl ConsumerRollback {
         self.batch_sizes.get(&position).copied()
     }
 
-    /// The consumer has got the next entry in the order of the log.
-    pub fn on_sent_in_order(&mut self, position: Position) {
+    /// The consumer has got the next entry in the order of the log, and none of the `held` messages.
+    pub fn on_sent_in_order(&mut self, position: Position, held: &Places) {
         let end = Place::after(position);
-        self.rollback.on_sent(self.sent_to..end);
+        self.on_sent(self.sent_to..end, held);
         self.sent_to = end;
     }
 
     /// The consumer has got a message again that was given back, or the [`Self::missing_part`] of a batch.
-    pub fn on_sent_again(&mut self, position: Position) {
+    pub fn on_sent_again(&mut self, position: Position, held: &Places) {
         match self.missing_part(position).zip(self.batch_size(position)) {
             Some((part, size)) => {
                 for run in Places::of_batch(position, &part, size).ranges() {
-                    self.rollback.on_sent(run);
+                    self.on_sent(run, held);
                 }
             }
-            None => self.rollback.on_sent(entry(position)),
+            None => self.on_sent(entry(position), held),
+        }
+    }
+
+    fn on_sent(&mut self, run: Range<Place>, held: &Places) {
+        if held.is_empty() || run.is_empty() {
+            return self.rollback.on_sent(run);
+        }
+        for part in held.gaps(&run) {
+            self.rollback.on_sent(part);
         }
     }
 
@@ -145,8 +159,19 @@ impl ConsumerRollback {
         self.split_batches.remove(&position)
     }
 
-    pub fn on_ack(&mut self, named: Named, remaining: Option<&AckSet>) {
+    /// Keeps following the consumer until this entry is acknowledged.
+    pub fn keep_past(&mut self, position: Position) {
+        self.stale_to = self.stale_to.max(Place::after(position));
+    }
+
+    pub fn on_batch(&mut self) {
+        self.may_have_batches = true;
+    }
+
+    pub fn on_ack(&mut self, mut named: Named, remaining: Option<&AckSet>) {
         self.acks_cumulatively = true;
+        self.may_have_batches |= named.end.is_within_batch();
+        named.may_precede_batch |= self.may_have_batches && named.is_plain && remaining.is_none();
         if let Some(remaining) = remaining
             && named.end.is_within_batch()
             && !named.is_plain
@@ -204,10 +229,11 @@ impl ConsumerRollback {
         left_out
     }
 
-    /// An abort has undone the individual acks of these messages.
-    pub fn on_individual_acks_aborted(
+    /// An abort has undone the individual acks of these messages. `is_acker`: they were this consumer's.
+    fn on_individual_acks_aborted(
         &mut self,
         messages: &Places,
+        is_acker: bool,
         batch_sizes: &BTreeMap<Position, u32>,
         cursor: &mut Cursor,
     ) {
@@ -217,8 +243,13 @@ impl ConsumerRollback {
         self.stale_to = self.stale_to.max(self.sent_to).max(Place::after(last));
         Failures::add_individual(self.consumer, last, self.stale_to, cursor);
         self.batch_sizes.extend(batch_sizes);
-        self.rollback.drop_copies(messages);
+        self.may_have_batches |= !batch_sizes.is_empty();
         self.rollback.give_back(messages);
+        if is_acker {
+            self.rollback.drop_copies(messages);
+        } else {
+            self.rollback.doubt_copies(messages);
+        }
     }
 
     /// Until when the next entry in the order of the log must wait for the messages that are given back.
@@ -332,6 +363,20 @@ impl Rollbacks {
             }
             !is_over
         });
+    }
+
+    /// An abort has undone the individual acks of `acker`. No consumer's cumulative ack may take their messages.
+    pub fn on_individual_acks_aborted(
+        &mut self,
+        messages: &Places,
+        acker: Option<Identity>,
+        batch_sizes: &BTreeMap<Position, u32>,
+        cursor: &mut Cursor,
+    ) {
+        for own in &mut self.0 {
+            let is_acker = Some(own.consumer) == acker;
+            own.on_individual_acks_aborted(messages, is_acker, batch_sizes, cursor);
+        }
     }
 
     pub fn has_refused(&self, id: TxnId) -> bool {

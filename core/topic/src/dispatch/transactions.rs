@@ -301,8 +301,8 @@ impl Dispatcher {
         }
     }
 
-    /// The active consumer has got later messages, whose cumulative acks must not take these. So has the one
-    /// that acknowledged them, if it is away or no longer active.
+    /// The active consumer has got later messages, whose cumulative acks must not take these. So may others
+    /// that were active before, such as the one that acknowledged them.
     fn return_to_active(&mut self, returned: &[Returned], view: &TopicView<'_>) {
         let mut messages = Places::default();
         let mut batch_sizes = BTreeMap::new();
@@ -311,10 +311,8 @@ impl Dispatcher {
             if is_from_another || hold.position > view.entry_ranges.end() {
                 continue;
             }
-            if hold.remaining.is_empty() {
-                messages.insert(entry(hold.position));
-            } else {
-                messages.insert_all(&Places::of_batch(hold.position, &hold.taken(), hold.size));
+            messages.insert_all(&places_of(hold));
+            if !hold.remaining.is_empty() {
                 batch_sizes.insert(hold.position, hold.size);
             }
             // The reader brings a later one by itself.
@@ -326,12 +324,33 @@ impl Dispatcher {
             return;
         }
         let active = self.active_identity();
-        let other = stored::individual_holder(self.cursor()).filter(|it| Some(*it) != active);
-        for consumer in other.into_iter().chain(active) {
+        let holder = stored::individual_holder(self.cursor());
+        for consumer in holder.into_iter().chain(active) {
             self.rollback_of(consumer, view);
-            if let Some(own) = self.rollbacks.get_mut(consumer) {
-                own.on_individual_acks_aborted(&messages, &batch_sizes, self.cursor.get_mut());
-            }
         }
+        let were_refused = returned.iter().all(|one| one.only_from.is_some());
+        let acker = if were_refused { active } else { holder };
+        let cursor = self.cursor.get_mut();
+        self.rollbacks
+            .on_individual_acks_aborted(&messages, acker, &batch_sizes, cursor);
     }
+
+    /// What individual acks hold of the entries after `after` up to `up_to`. No consumer is sent that.
+    pub(super) fn held_between(&self, after: Position, up_to: Position) -> Places {
+        let mut held = Places::default();
+        let Some(pending) = self.cursor().pending_acks() else {
+            return held;
+        };
+        for hold in pending.individual_holds(after, up_to) {
+            held.insert_all(&places_of(hold));
+        }
+        held
+    }
+}
+
+fn places_of(hold: &Hold) -> Places {
+    if hold.remaining.is_empty() {
+        return Places::of(entry(hold.position));
+    }
+    Places::of_batch(hold.position, &hold.taken(), hold.size)
 }

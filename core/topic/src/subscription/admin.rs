@@ -103,7 +103,11 @@ impl Subscriptions {
             );
             return caller.respond(Err(broker_error(ErrorCode::NotAllowedError, text)), ctx);
         }
-        // Respond when the subscription becomes ready, which means that it is persisted.
+        Self::respond_when_stored(caller, subscription, ctx);
+    }
+
+    /// Responds when a subscription that is being created is ready, or with the error that prevents that.
+    pub(crate) fn respond_when_stored(caller: Caller, subscription: &str, ctx: &mut Context<'_>) {
         let request = AdmissionRequest::Admin {
             request_id: caller.request_id,
             op: Box::new(AdminOp::Open),

@@ -123,17 +123,19 @@ fn after_a_crash_only_the_consumer_that_has_dropped_it_leaves_it() {
 }
 
 #[test]
-fn a_cumulative_ack_leaves_it_after_a_seek_that_could_not_be_stored() {
-    let mut fixture = with_delivered(Exclusive, 3);
-    report(&mut fixture, 1);
-    fixture.advance(2000);
-    fixture.log.saves_to_fail = 1;
-    fixture.seek(1, SeekTarget::Id(at(2), None));
-    fixture.consumer(1, 1, Exclusive);
-    fixture.flow(1, 1, 100);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
-    fixture.ack_with(1, 1, None, AckKind::Cumulative, at(2), None);
-    assert_eq!(fixture.backlog(), 1);
+fn a_cumulative_ack_leaves_it_after_a_seek_back_or_one_that_could_not_be_stored() {
+    for (target, saves_to_fail) in [(0, 0), (2, 1)] {
+        let mut fixture = with_delivered(Exclusive, 3);
+        report(&mut fixture, 1);
+        fixture.advance(2000);
+        fixture.log.saves_to_fail = saves_to_fail;
+        fixture.seek(1, SeekTarget::Id(at(target), None));
+        fixture.consumer(1, 1, Exclusive);
+        fixture.flow(1, 1, 100);
+        assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
+        fixture.ack_with(1, 1, None, AckKind::Cumulative, at(2), None);
+        assert_eq!(fixture.backlog(), 1);
+    }
 }
 
 /// A hand-back refuses a cursor that has the note, and advises a skip.

@@ -377,6 +377,9 @@ impl Consumer<'_> {
                 continue;
             }
             self.state.damage.on_intact_copy(&message);
+            if (self.world).model(|model| model.was_acked_in_transaction(self.number, id)) {
+                self.state.doubts.on_returned(place);
+            }
             message.is_stale = self.awaits_rewind;
             if self.state.acks.drops_first_chunk_only(&message) {
                 outcome::fail(
@@ -389,7 +392,7 @@ impl Consumer<'_> {
                 if self.state.acks.has_processed(place) {
                     self.world
                         .model(|model| model.process(self.session(), &[message.delivery]));
-                } else if !self.state.damage.has_hit(place.0) {
+                } else if !self.state.damage.protects(place) {
                     self.world
                         .model(|model| model.see_dropped(self.session(), id, DUPLICATE_FILTER));
                 }
@@ -490,6 +493,11 @@ impl Consumer<'_> {
                 named.0 - u64::from(named.1 == u64::MAX && named.0 > 0),
                 named.1,
             );
+            if deliveries.is_empty() && number.is_none() {
+                // The ack of a part of a batch names the entry before it.
+                let end = (position, u32::MAX);
+                world.model(|model| model.see_plain_cumulative_ack(self.session(), end));
+            }
             self.on_cumulative_ack(&ack, position, sent_at, number.is_some());
         }
         trace!(

@@ -14,7 +14,7 @@ fn at(message: i64) -> Position {
     Position::new(1, message)
 }
 
-struct Run {
+struct Trial {
     rollback: Rollback,
     /// The messages before these are acknowledged, and have been sent since the last rewind.
     acked: i64,
@@ -23,9 +23,9 @@ struct Run {
     committed: Vec<i64>,
 }
 
-impl Run {
-    fn new() -> Run {
-        Run {
+impl Trial {
+    fn new() -> Trial {
+        Trial {
             rollback: Rollback::new(),
             acked: 0,
             sent: 0,
@@ -113,27 +113,27 @@ proptest! {
     fn every_message_is_committed_once_whatever_aborts(
         groups in prop::collection::vec((1..7usize, any::<bool>()), 0..30),
     ) {
-        let mut run = Run::new();
+        let mut trial = Trial::new();
         for (count, commits) in groups {
-            run.process(count, commits);
+            trial.process(count, commits);
         }
-        run.finish();
-        prop_assert_eq!(run.committed.len() as i64, MESSAGES);
+        trial.finish();
+        prop_assert_eq!(trial.committed.len() as i64, MESSAGES);
     }
 
     #[test]
     fn no_message_is_lost_whatever_the_application_keeps_over_a_rewind(
         steps in prop::collection::vec((1..7usize, any::<bool>(), 0..20usize), 0..30),
     ) {
-        let mut run = Run::new();
+        let mut trial = Trial::new();
         for (count, commits, in_hand) in steps {
-            run.process(count, commits);
+            trial.process(count, commits);
             if in_hand < PREFETCH {
-                run.dispatch();
-                run.rewind(in_hand);
+                trial.dispatch();
+                trial.rewind(in_hand);
             }
         }
-        run.finish();
+        trial.finish();
     }
 
     #[test]
@@ -141,12 +141,12 @@ proptest! {
         is_aborted in prop::collection::vec(any::<bool>(), PREFETCH),
         groups in prop::collection::vec((1..7usize, any::<bool>()), 0..10),
     ) {
-        let mut run = Run::new();
-        run.abort_individual_acks_and_load(&is_aborted);
+        let mut trial = Trial::new();
+        trial.abort_individual_acks_and_load(&is_aborted);
         for (count, commits) in groups {
-            run.process(count, commits);
+            trial.process(count, commits);
         }
-        run.finish();
+        trial.finish();
     }
 }
 
@@ -204,4 +204,28 @@ fn a_plain_ack_that_a_held_one_has_overtaken_rules_out_no_copy() {
     assert!(rollback.missing().has_any_of(at(2)));
     rollback.on_ack(plain(3));
     assert!(rollback.given_back().has_any_of(at(2)));
+}
+
+#[test]
+fn an_old_copy_of_what_another_consumer_has_given_back_can_be_named_but_does_not_count() {
+    let after = |message| Place::after(at(message));
+    let mut rollback = Rollback::new();
+    // The library has dropped the first run for the second, in which 1 was held.
+    rollback.on_sent(Place::FIRST..after(2));
+    rollback.on_sent(Place::FIRST..after(0));
+    rollback.on_sent(entry(at(2)));
+    let returned = Places::of(entry(at(1)));
+    rollback.give_back(&returned);
+    rollback.doubt_copies(&returned);
+    for named in [1, 2] {
+        rollback.on_ack(Named::in_transaction(after(named)));
+        assert_eq!(rollback.missing(), returned);
+    }
+    rollback.on_sent(entry(at(1)));
+    rollback.on_ack(Named::in_transaction(after(1)));
+    assert!(
+        !rollback
+            .possibly_given_back()
+            .all(|messages| *messages == returned)
+    );
 }

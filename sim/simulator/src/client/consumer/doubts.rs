@@ -21,6 +21,13 @@ impl Doubts {
         self.has_rewound = true;
     }
 
+    /// The abort that has returned this message may have been that of another consumer's transaction. The
+    /// broker does not know whether this one has an older copy then.
+    pub fn on_returned(&mut self, place: Place) {
+        self.has_rewound |= self.highest_in_transaction < Some(place);
+        self.highest_in_transaction = self.highest_in_transaction.max(Some(place));
+    }
+
     pub fn on_batch(&mut self) {
         self.has_batches = true;
     }

@@ -313,6 +313,46 @@ fn a_damaged_message_is_not_certain() {
     assert_eq!(cluster.backlog_of("sub"), 2);
 }
 
+/// It has never got the held message, and is not the active consumer when that is returned.
+#[test]
+fn a_consumer_that_was_sent_past_anothers_held_message_does_not_take_it() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 3);
+    cluster.connect(Exclusive);
+    let id = cluster.open();
+    cluster.ack_with(id, Individual, &[(sent[0], None)], BatchSize::AtMost(0));
+    cluster.send(A, close(false));
+    let other =
+        || TopicCommand::AddConsumer(Box::new(AddConsumer::with_defaults(3, "sub", Exclusive)));
+    cluster.send(A, other());
+    assert_eq!(positions(&cluster.send(A, flow(3))), sent[1..]);
+    cluster.send(A, TopicCommand::SessionClosed);
+    cluster.end(id, false);
+    cluster.send(A, other());
+    let mut ack = ack_up_to(sent[2]);
+    if let TopicCommand::Ack { consumer_id, .. } = &mut ack {
+        *consumer_id = 3;
+    }
+    cluster.send(A, ack);
+    assert_eq!(cluster.backlog_of("sub"), 1);
+}
+
+/// Without batch index acks, a library names the entry before the batch that it is in.
+#[test]
+fn an_ack_within_a_batch_from_an_earlier_connection_does_not_take_an_aborted_message() {
+    let mut cluster = cluster();
+    let first = cluster.publish_many(A, 1)[0];
+    let batch = cluster.put_batch(&["0", "1", "2"]);
+    cluster.connect(Exclusive);
+    let id = cluster.open();
+    cluster.ack_with(id, Cumulative, &[(batch, Some(0b110))], BatchSize::Exact(3));
+    assert_eq!(cluster.end(id, false), [first, batch]);
+    cluster.send(A, TopicCommand::SessionClosed);
+    cluster.subscribe(A, Exclusive);
+    cluster.send(A, ack_up_to(first));
+    assert_eq!(cluster.backlog_of("sub"), 2);
+}
+
 /// The copy that has replaced a damaged one is in the consumer's queue before those that the abort sends.
 #[test]
 fn an_ack_of_a_replaced_message_does_not_take_an_aborted_one() {
