@@ -5,19 +5,27 @@
 
 use super::LoadedTopic;
 use crate::context::{Caller, Context};
+use crate::subscription::Subscriptions;
 use hulse_events::compaction::{COMPACTION_SUBSCRIPTION, CompactedLedger, CompactionRequest};
 use hulse_events::{AdminResult, LogReply, LogRequest};
 
 impl LoadedTopic {
-    /// Starts a compaction on request.
+    /// Starts a compaction on request. Its success says that the topic keeps its keys from now on.
     pub(super) fn admin_compact(&mut self, caller: Caller, ctx: &mut Context<'_>) {
-        if self.compaction.is_running() {
-            return caller.respond(Ok(AdminResult::NotDone), ctx);
-        }
+        let was_running = self.compaction.is_running();
         self.retain_uncompacted(ctx);
-        let needed_after = self.subscriptions.tombstones_needed_after(&self.ledgers);
-        self.compaction.start(&self.ledgers, needed_after, ctx);
-        caller.respond(Ok(AdminResult::Done), ctx);
+        if !was_running {
+            let needed_after = self.subscriptions.tombstones_needed_after(&self.ledgers);
+            self.compaction.start(&self.ledgers, needed_after, ctx);
+        }
+        let subscription = self.subscriptions.compaction_subscription();
+        if subscription.is_some_and(|found| !found.is_ready()) {
+            Subscriptions::respond_when_stored(caller, COMPACTION_SUBSCRIPTION, ctx);
+        } else if was_running {
+            caller.respond(Ok(AdminResult::NotDone), ctx);
+        } else {
+            caller.respond(Ok(AdminResult::Done), ctx);
+        }
     }
 
     /// Makes sure that uncompacted entries are retained, if they must be.

@@ -563,3 +563,16 @@ fn a_subscription_is_said_to_exist_only_once_it_is_stored() {
         assert_eq!(outcome(&mut fixture), expected);
     }
 }
+
+/// A new partition of a compacted topic would otherwise lose its keys.
+#[test]
+fn a_compaction_is_refused_if_its_subscription_cannot_be_stored() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(0);
+    fixture.log.saves_to_fail = 1;
+    submit(&mut fixture, AdminOp::Compact);
+    assert_eq!(outcome(&mut fixture), Err(ErrorCode::PersistenceError));
+    submit(&mut fixture, AdminOp::Compact);
+    assert_eq!(outcome(&mut fixture), Ok(AdminResult::Done));
+    assert!(fixture.log.cursors.contains_key("__compaction"));
+}
