@@ -332,8 +332,13 @@ impl Driver {
             }
             Ok(LinkEvent::Input(input)) => pool.handle(now, id, *input),
             Ok(LinkEvent::Read) => {
+                let mut has_frame = false;
                 while let Some(input) = link.next_input(pool.max_frame_size(id)) {
+                    has_frame = true;
                     pool.handle(now, id, input);
+                }
+                if !has_frame {
+                    pool.handle(now, id, ClientInput::PartialFrame);
                 }
             }
             Ok(LinkEvent::Forbidden(error)) => self.state.stop(error),

@@ -353,9 +353,13 @@ impl Connection {
     }
 
     fn decode(&mut self) {
+        let received = self.inbound.len();
         while self.socket.is_some() {
             match decode_frame(&mut self.inbound, self.client.max_frame_size()) {
                 Ok(Some(frame)) => self.handle_input(ClientInput::Frame(frame)),
+                Ok(None) if self.inbound.len() == received => {
+                    return self.handle_input(ClientInput::PartialFrame);
+                }
                 Ok(None) => return,
                 Err(error) => {
                     if !self.was_ready {

@@ -33,9 +33,10 @@ pub enum SessionInput {
     /// The I/O layer is not reading, or has just resumed, so silence must not count against the
     /// peer.
     ReadSuspended,
-    /// Part of a frame arrived. This satisfies the keepalive, since a frame can take long on a slow
-    /// link, but not a liveness probe, since the peer may have died mid-frame.
-    PartialFrame,
+    /// Part of a frame arrived, or the peer has taken bytes from a full socket. This satisfies the
+    /// keepalive, since a frame can take long on a slow link, but not a liveness probe, since the peer
+    /// may have died mid-frame.
+    BytesMoved,
     /// The connection is closed or broken; nothing can be sent any more.
     Disconnected,
     /// The broker is shutting down. The session closes its producers and consumers, notifies the

@@ -147,7 +147,7 @@ impl Session {
                 self.keepalive.record_activity();
                 self.confirm_liveness(ctx);
             }
-            SessionInput::PartialFrame => self.keepalive.record_activity(),
+            SessionInput::BytesMoved => self.keepalive.record_activity(),
             SessionInput::Disconnected => shutdown::detach_from_topics(self, ctx),
             SessionInput::Shutdown => shutdown::begin_shutdown(self, ctx),
         }

@@ -70,6 +70,10 @@ pub struct Connection {
     reservation: MemoryReservation,
     /// An evicted entry is being read back from the log.
     is_reloading: bool,
+    /// The last write has filled the socket.
+    is_socket_full: bool,
+    /// A full socket has taken more bytes since the last timeout, so the peer is reading.
+    has_drained: bool,
     /// A complete frame has arrived since the inbound permit was last released.
     frame_received: bool,
     /// Reading is paused until pending publishes complete; see
@@ -153,6 +157,8 @@ impl Connection {
             commands: CommandQueue::default(),
             reservation,
             is_reloading: false,
+            is_socket_full: false,
+            has_drained: false,
             frame_received: false,
             is_throttled: false,
             effects: Vec::new(),
@@ -299,8 +305,10 @@ impl Connection {
                 Ok(WakeReason::Timeout) => {
                     self.wake_at = None;
                     sleeping_until = None;
-                    if self.inbound.take_partial_progress() && self.session.is_connected() {
-                        self.handle_input(SessionInput::PartialFrame);
+                    let has_received = self.inbound.take_partial_progress();
+                    let has_drained = std::mem::take(&mut self.has_drained);
+                    if (has_received || has_drained) && self.session.is_connected() {
+                        self.handle_input(SessionInput::BytesMoved);
                     }
                     if self.reservation.awaits_permit()
                         || self.commands.is_waiting()
@@ -486,7 +494,9 @@ impl Connection {
         outcome?;
         if self.outbox.written_bytes() > before {
             self.reservation.last_write_progress = Instant::now();
+            self.has_drained |= self.is_socket_full;
         }
+        self.is_socket_full = !self.outbox.is_empty();
         self.reservation.update_outbound(&self.outbox);
         if written.is_empty() {
             return Ok(false);

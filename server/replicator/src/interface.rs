@@ -90,6 +90,8 @@ pub enum NetworkEvent {
     },
     /// The remote broker sent frames.
     Frames { link: LinkId, frames: Vec<Frame> },
+    /// The remote broker sent bytes that complete no frame.
+    PartialFrame { link: LinkId },
     /// Response to `RefreshCredentials`.
     Credentials { link: LinkId, auth_data: AuthData },
     /// The connection was lost or could not be established.
@@ -108,6 +110,7 @@ impl NetworkEvent {
         match self {
             NetworkEvent::Connected { link, .. }
             | NetworkEvent::Frames { link, .. }
+            | NetworkEvent::PartialFrame { link }
             | NetworkEvent::Credentials { link, .. }
             | NetworkEvent::Closed { link, .. } => *link,
             NetworkEvent::TopicCreated { op_id, .. } => *op_id,

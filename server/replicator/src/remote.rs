@@ -133,6 +133,9 @@ impl Remote {
                     self.handle_frame(id, frame, ctx);
                 }
             }
+            (NetworkEvent::PartialFrame { .. }, Some(id)) => {
+                (self.links.pool).handle(ctx.now, id, ClientInput::PartialFrame);
+            }
             (NetworkEvent::Credentials { auth_data, .. }, Some(id)) => {
                 (self.links.pool).handle(ctx.now, id, ClientInput::AuthResponse(auth_data));
             }

@@ -109,10 +109,13 @@ impl Link {
             while let Some(frame) = decode_frame(&mut buffer, limit)? {
                 frames.push(frame);
             }
-            if !frames.is_empty() {
-                let (link, bytes) = (self.id, before - buffer.len());
-                submit(&self.inbox, NetworkEvent::Frames { link, frames }, bytes).await;
-            }
+            let (link, bytes) = (self.id, before - buffer.len());
+            let event = if frames.is_empty() {
+                NetworkEvent::PartialFrame { link }
+            } else {
+                NetworkEvent::Frames { link, frames }
+            };
+            submit(&self.inbox, event, bytes).await;
         }
     }
 

@@ -8,20 +8,13 @@ use crate::deployment::{
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults, outcome};
-use hulse_reference_model::Known;
-use hulse_sim_os::network::Connection;
 use serde_json::Value;
-use std::net::SocketAddrV4;
-
-const SLOW_PULL: Known = Known::pin(
-    "SlowPull",
-    "A ping waits behind the entry that an edge broker pulls. If that entry takes two keep-alive intervals, the connection is closed, and the entry is sent again for ever.",
-);
 
 const PAYLOAD_BYTES: usize = 5000;
 
-/// How long the slow link needs for the payload.
-const TRANSFER_SECONDS: u64 = 3 * KEEP_ALIVE_INTERVAL.as_secs();
+/// How long the slow link needs for the payload. The longer time exceeds the timeouts of the link's own
+/// requests and pings.
+const TRANSFER_SECONDS: [u64; 2] = [3 * KEEP_ALIVE_INTERVAL.as_secs(), 100];
 
 /// How long a message may take without a fault. The edge broker must first discover its topic.
 const RECOVERY_SECONDS: u64 = 60;
@@ -55,8 +48,12 @@ impl Probe {
         let is_pulled = self.source != edge.site;
         if is_pulled {
             let request = format!("PUT persistent/{}/subscription/{EDGE_NAME}", self.topic);
-            let response = admin::call(self.world, self.source, &request, Value::Null).await;
-            response.accept(&[409])?;
+            // A broker that an earlier check has stopped may still be starting.
+            let subscribe = async || {
+                let response = admin::call(self.world, self.source, &request, Value::Null).await;
+                response.accept(&[409])
+            };
+            eventually(RECOVERY_SECONDS, subscribe).await?;
         }
         self.publish(b"first").await?;
         self.wait_until_copied(RECOVERY_SECONDS).await?;
@@ -67,17 +64,15 @@ impl Probe {
                 .iter()
                 .flat_map(|broker| [(edge.host(), broker.host()), (broker.host(), edge.host())]),
         );
-        let connections_before = connections_of(edge);
+        let transfer_seconds = dice::pick(&TRANSFER_SECONDS);
         let transfer = async {
             self.publish(&[0; PAYLOAD_BYTES]).await?;
-            self.wait_until_copied(2 * TRANSFER_SECONDS).await
+            self.wait_until_copied(2 * transfer_seconds).await
         };
-        let bytes_per_second = PAYLOAD_BYTES as u64 / TRANSFER_SECONDS;
+        let bytes_per_second = PAYLOAD_BYTES as u64 / transfer_seconds;
         if let Err(error) = faults::slow_down(&links, bytes_per_second, transfer).await {
-            let has_reconnected = connections_of(edge) != connections_before;
             let text = format!("{} at {bytes_per_second} bytes/s: {error}", self.topic);
-            let known = (is_pulled && has_reconnected).then_some(SLOW_PULL);
-            outcome::violated("slow link stalls", text, known);
+            outcome::violated("slow link stalls", text, None);
         }
         self.wait_until_copied(RECOVERY_SECONDS).await
     }
@@ -110,12 +105,4 @@ impl Probe {
         };
         eventually(seconds, is_copied).await
     }
-}
-
-/// The local addresses of the connections that a machine has opened.
-fn connections_of(machine: &Machine) -> Vec<SocketAddrV4> {
-    let addresses = Connection::all()
-        .into_iter()
-        .map(|connection| connection.client);
-    Vec::from_iter(addresses.filter(|address| *address.ip() == machine.host()))
 }

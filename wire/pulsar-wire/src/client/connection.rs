@@ -13,9 +13,13 @@ use crate::proto::{
 use bytes::Bytes;
 use hulse_model::{Instant, RequestId};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The protocol version this client speaks.
 const PROTOCOL_VERSION: i32 = 21;
+
+/// While one frame takes this long to arrive, the broker is told at this pace that the client is alive.
+const SLOW_FRAME_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection to one broker or proxy, across reconnects.
 #[derive(Debug)]
@@ -40,6 +44,8 @@ enum State {
     Up {
         next_tick: Instant,
         ping_pending: bool,
+        /// Since when a frame has been arriving, or when that was last accounted for.
+        receiving_since: Option<Instant>,
     },
 }
 
@@ -166,8 +172,14 @@ impl Connection {
                 "the broker sent a command without body".to_owned(),
             ));
         };
-        if let State::Up { ping_pending, .. } = &mut self.state {
+        if let State::Up {
+            ping_pending,
+            receiving_since,
+            ..
+        } = &mut self.state
+        {
             *ping_pending = false;
+            *receiving_since = None;
         }
         match (self.state, command) {
             (State::Up { .. }, Cmd::Ping(_)) => ctx.send(Cmd::Pong(CommandPong {})),
@@ -198,11 +210,34 @@ impl Connection {
         Ok(None)
     }
 
+    /// Call when bytes have arrived that complete no frame. On a slow link, everything else waits behind
+    /// a large message: the broker's PONG, its own PING, and the responses to requests.
+    pub fn handle_partial_frame(&mut self, ctx: &mut Context<'_>) {
+        let State::Up {
+            ping_pending,
+            receiving_since,
+            ..
+        } = &mut self.state
+        else {
+            return;
+        };
+        *ping_pending = false;
+        let now = ctx.instant();
+        let waited = now.since(*receiving_since.get_or_insert(now));
+        if waited >= SLOW_FRAME_INTERVAL {
+            *receiving_since = Some(now);
+            let latest = now.after(self.settings.operation_timeout);
+            self.requests.postpone(waited, latest);
+            ctx.send(Cmd::Pong(CommandPong {}));
+        }
+    }
+
     fn complete_handshake(&mut self, ctx: &mut Context<'_>, connected: &CommandConnected) {
         let next_tick = ctx.instant().after(self.settings.keepalive_interval);
         self.state = State::Up {
             next_tick,
             ping_pending: false,
+            receiving_since: None,
         };
         self.failures = 0;
         self.is_hulse = connected.server_version().starts_with("Hulse/");
@@ -232,6 +267,7 @@ impl Connection {
             State::Up {
                 next_tick,
                 ping_pending,
+                ..
             } if *next_tick <= now => {
                 if *ping_pending {
                     let text = format!("the broker sent nothing for {interval:?} after a PING");

@@ -17,6 +17,8 @@ pub enum ClientInput {
     Connected,
     /// The broker sent a frame.
     Frame(Frame),
+    /// The broker sent bytes that complete no frame.
+    PartialFrame,
     /// The broker sent an invalid frame.
     InvalidFrame(FrameError),
     /// The last `WakeAt` deadline passed. Early calls have no effect.

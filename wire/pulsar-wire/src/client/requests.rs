@@ -63,6 +63,15 @@ impl PendingRequests {
         self.pending.insert(id, (Instant(u64::MAX), request));
     }
 
+    /// Moves every deadline by `delay`, but none beyond `latest`.
+    pub fn postpone(&mut self, delay: Duration, latest: Instant) {
+        for (deadline, _) in self.pending.values_mut() {
+            if *deadline < latest {
+                *deadline = deadline.after(delay).min(latest);
+            }
+        }
+    }
+
     pub fn next_deadline(&self) -> Option<Instant> {
         self.pending
             .values()

@@ -78,6 +78,7 @@ impl Client {
                     self.disconnect(ctx, reason);
                 }
             }
+            ClientInput::PartialFrame => self.connection.handle_partial_frame(ctx),
             ClientInput::InvalidFrame(error) => {
                 self.disconnect(ctx, CloseReason(error.to_string()))
             }

@@ -392,7 +392,7 @@ impl Pool {
         let (is_frequent, consumer) = match command {
             Some(Cmd::Message(message)) => (true, Some(message.consumer_id())),
             Some(Cmd::SendReceipt(_) | Cmd::AckResponse(_)) => (true, None),
-            _ => (false, None),
+            _ => (matches!(input, ClientInput::PartialFrame), None),
         };
         let (was_up, first) = (member.client.connection.is_up(), member.effects.len());
         (member.client).apply(&mut Context::new(now, &mut member.effects), input);

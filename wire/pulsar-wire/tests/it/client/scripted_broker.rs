@@ -4,8 +4,8 @@ mod scripted;
 
 use hulse_model::Position;
 use hulse_pulsar_wire::client::{
-    Ack, ChunkInfo, ClientEvent, ClientInput, ClientRequest, ClientSettings, CreateProducer,
-    EncodedEntry, MessageId, OutMessage,
+    Ack, ChunkInfo, ClientEvent, ClientFrame, ClientInput, ClientRequest, ClientSettings,
+    CreateProducer, EncodedEntry, MessageId, OutMessage,
 };
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
@@ -58,6 +58,23 @@ fn a_ping_is_answered() {
     let mut fixture = Fixture::open();
     fixture.receive(Cmd::Ping(CommandPing {}));
     assert_eq!(fixture.last(), &Cmd::Pong(CommandPong {}));
+}
+
+#[test]
+fn a_frame_that_arrives_slowly_keeps_the_connection_and_its_requests_alive() {
+    let mut fixture = Fixture::open();
+    fixture.request(ClientRequest::CloseProducer(1));
+    fixture.clear();
+    for _ in 0..200 {
+        fixture.handle(ClientInput::PartialFrame);
+        fixture.wait(500);
+    }
+    assert!(fixture.closes.is_empty() && fixture.events.is_empty());
+    // The broker's PING is behind that frame.
+    let is_pong = |frame: &&ClientFrame| matches!(frame.command.cmd, Some(Cmd::Pong(_)));
+    assert_eq!(fixture.sent.iter().filter(is_pong).count(), 99);
+    (0..2).for_each(|_| fixture.wait(30_000));
+    assert_eq!(fixture.closes.len(), 1);
 }
 
 #[test]
