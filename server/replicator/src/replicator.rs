@@ -5,6 +5,7 @@
 //! another later.
 
 mod acceptance;
+mod numbering;
 mod schema_history;
 mod sending;
 
@@ -20,24 +21,32 @@ use hulse_model::{Domain, Position, TopicName};
 use hulse_pulsar_wire::client::{ClientEvent, ClientRequest, CreateProducer, Stage};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandGetSchema, Schema, ServerError};
+use numbering::Numbering;
 use sending::Sending;
 use std::time::Duration;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), RETRY_DELAY_MAX);
+
+/// A producer's id has that of its attempt in this many low bits.
+const ATTEMPT_BITS: u32 = 44;
 
 /// Marks the id of an attempt's second producer, which sends interleaved chunks to Apache Pulsar.
 const SECOND_PRODUCER: u64 = 1 << 62;
 
 /// The attempt that a producer belongs to.
 pub(crate) fn attempt_of(producer_id: u64) -> u64 {
-    producer_id & !SECOND_PRODUCER
+    producer_id % (1 << ATTEMPT_BITS)
 }
 
 pub(crate) struct Replicator {
     pub topic: TopicName,
     pub options: ReplicatorOptions,
-    /// The id of this attempt, and of its requests, producer and consumer.
+    /// The id of this attempt, and of its requests and consumer.
     pub id: u64,
+    /// How often its producer has been replaced by one with another name. It wraps around.
+    replacements: u16,
+    /// What the name of the edge link's producer stands for.
+    numbering: Numbering,
     /// The remote topic, once it is known.
     target: TopicName,
     step: Step,
@@ -76,6 +85,8 @@ impl Replicator {
             topic,
             options,
             id,
+            replacements: 0,
+            numbering: Numbering::default(),
             step: Step::Retrying,
             producer_schema: None,
             failures: 0,
@@ -88,10 +99,15 @@ impl Replicator {
         matches!(self.step, Step::Disconnected)
     }
 
-    /// Whether its producer was open and no longer is.
+    fn producer_id(&self) -> u64 {
+        self.id | u64::from(self.replacements) << ATTEMPT_BITS
+    }
+
+    /// Whether it has begun to send, and its producer is not open.
     pub fn has_lost_producer(&self, links: &Links) -> bool {
+        let producer = links.pool.producer(self.producer_id());
         matches!(self.step, Step::Sending(_))
-            && (links.pool.producer(self.id)).is_none_or(|it| it.stage() != Stage::Open)
+            && producer.is_none_or(|producer| producer.stage() != Stage::Open)
     }
 
     /// Starts the attempt, or waits for a connection.
@@ -118,7 +134,7 @@ impl Replicator {
 
     /// Closes the producer and drops the entries. The next attempt needs a new id.
     pub fn end(&mut self, links: &mut Links, ctx: &mut Context<'_>) {
-        for id in [self.id, self.id | SECOND_PRODUCER] {
+        for id in [self.producer_id(), self.id | SECOND_PRODUCER] {
             if links.pool.producer(id).is_some() {
                 links.pool.abandon_sends(id);
                 links
@@ -181,7 +197,9 @@ impl Replicator {
                 }
             }
             (ClientEvent::Response { result, .. }, _) => self.on_remote_schema(result, links, ctx),
-            (ClientEvent::ProducerCreated { producer_id, .. }, _) if producer_id != self.id => {
+            (ClientEvent::ProducerCreated { producer_id, .. }, _)
+                if producer_id != self.producer_id() =>
+            {
                 self.send_queued(links, ctx)
             }
             (
@@ -194,8 +212,12 @@ impl Replicator {
             ) => {
                 let is_hulse = links
                     .pool
-                    .producer(self.id)
+                    .producer(self.producer_id())
                     .is_some_and(|producer| producer.is_on_hulse());
+                if let Step::Sending(sending) = &mut self.step {
+                    sending.on_producer_replaced(name, last_sequence_id, is_hulse);
+                    return self.send_queued(links, ctx);
+                }
                 let sending = Sending::new(name, last_sequence_id, is_hulse, ctx.now.wall);
                 self.step = Step::Sending(Box::new(sending));
                 let update = ReplicatorUpdate::Connected {
@@ -311,22 +333,32 @@ impl Replicator {
     }
 
     fn open(&mut self, schema: Option<Schema>, links: &mut Links, ctx: &Context<'_>) {
-        let (edge, cursor_id) = (&ctx.settings.edge.name, self.options.cursor_id);
         let name = match links.remote.as_str() {
-            // Several local topics may have one target.
-            EDGE_REMOTE => {
-                format!(
-                    "{edge}@{cursor_id}-{:08x}",
-                    murmur3_32(self.topic.as_str().as_bytes())
-                )
-            }
+            EDGE_REMOTE => self.edge_producer_name(ctx),
             remote => format!("{REPLICATOR_PREFIX}{}-->{remote}", ctx.settings.cluster),
         };
         self.step = Step::Opening {
             has_schema: schema.is_some(),
         };
         self.producer_schema = schema.map(Box::new);
-        self.create_producer(self.id, name, links, ctx);
+        self.create_producer(self.producer_id(), name, links, ctx);
+    }
+
+    fn edge_producer_name(&self, ctx: &Context<'_>) -> String {
+        let (edge, cursor_id) = (&ctx.settings.edge.name, self.options.cursor_id);
+        // Several local topics may have one target.
+        let hash = self.numbering.hash(&self.topic);
+        format!("{edge}@{cursor_id}-{hash:08x}")
+    }
+
+    /// Goes on under the name of another numbering. No entry may be waiting for its receipt.
+    fn replace_producer(&mut self, numbering: Numbering, links: &mut Links, ctx: &Context<'_>) {
+        let close = ClientRequest::CloseProducer(self.producer_id());
+        links.pool.request(ctx.now, close);
+        self.replacements = self.replacements.wrapping_add(1);
+        self.numbering = numbering;
+        let name = self.edge_producer_name(ctx);
+        self.create_producer(self.producer_id(), name, links, ctx);
     }
 
     /// Opens the second producer, unless that is under way.

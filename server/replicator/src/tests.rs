@@ -40,6 +40,9 @@ struct Fixture {
     server_version: &'static str,
     /// Set once the remote is the edge link's service: its last sequence id.
     edge_sequence_id: Option<i64>,
+    /// That of the entries to be delivered.
+    epoch: SourceEpoch,
+    producer_names: Vec<String>,
 }
 
 impl Fixture {
@@ -66,6 +69,8 @@ impl Fixture {
             is_missing: false,
             server_version,
             edge_sequence_id: None,
+            epoch: SourceEpoch::default(),
+            producer_names: Vec::new(),
         };
         fixture.start("t");
         fixture
@@ -187,6 +192,7 @@ impl Fixture {
                     let cluster = if is_first { "a" } else { "a@chunks" };
                     assert_eq!(it.producer_name(), format!("pulsar.repl.{cluster}-->b"));
                 }
+                self.producer_names.push(it.producer_name().to_owned());
                 Cmd::ProducerSuccess(proto::CommandProducerSuccess {
                     request_id: it.request_id,
                     producer_name: it.producer_name,
@@ -221,7 +227,7 @@ impl Fixture {
     fn deliver_one(&mut self, id: i64, interleaved_end: Option<i64>, entry: Bytes) {
         let stamp = SourceStamp {
             position: Position::new(7, interleaved_end.unwrap_or(id)),
-            epoch: SourceEpoch::default(),
+            epoch: self.epoch,
         };
         let sources = vec![DeliverySource {
             stamp,
@@ -469,6 +475,38 @@ fn only_a_receipt_confirms_the_last_chunk_that_the_edge_links_service_has_receiv
     assert_eq!((fixture.sends.len(), &fixture.done[..]), (1, &[0][..]));
     fixture.receipt((7 << 28) + 1, 0);
     assert_eq!(fixture.done, [0, 1]);
+}
+
+#[test]
+fn only_an_apache_service_gets_each_run_of_positions_under_a_name_of_its_own() {
+    for (version, name_count) in [("Pulsar Server4.0.8", 3), ("Hulse/0.3.0", 1)] {
+        let mut fixture = Fixture::with_remote(version);
+        fixture.edge_sequence_id = Some(-1);
+        fixture.producer_names.clear();
+        fixture.start("u");
+        for (id, (opening, rewinds)) in (0..).zip([(0, 0), (5, 0), (5, 0), (5, 1)]) {
+            (fixture.epoch.opening, fixture.epoch.rewinds) = (opening, rewinds);
+            fixture.deliver(id, plain(0..1));
+        }
+        let mut confirmed = 0;
+        while let Some((send, _)) = fixture.sends.get(confirmed) {
+            let mut in_flight = fixture.sends[confirmed..].iter();
+            assert!(in_flight.all(|(other, _)| other.producer_id == send.producer_id));
+            let receipt = proto::CommandSendReceipt {
+                producer_id: send.producer_id,
+                sequence_id: send.sequence_id,
+                ..Default::default()
+            };
+            fixture.run(Some(fixture.frames(vec![Cmd::SendReceipt(receipt)])));
+            confirmed += 1;
+        }
+        assert_eq!(
+            (&fixture.done[..], fixture.errors.len()),
+            (&[0, 1, 2, 3][..], 0)
+        );
+        let names = std::collections::BTreeSet::from_iter(&fixture.producer_names);
+        assert_eq!(names.len(), name_count, "{names:?}");
+    }
 }
 
 #[test]

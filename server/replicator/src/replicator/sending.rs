@@ -4,6 +4,7 @@ mod disposition;
 mod registration;
 
 use super::acceptance::{Acceptance, Demands};
+use super::numbering::Numbering;
 use super::schema_history::SchemaHistory;
 use super::{Replicator, SECOND_PRODUCER, Step};
 use crate::Context;
@@ -29,6 +30,8 @@ const COMMAND_BYTES_MAX: usize = 128;
 pub(super) struct Sending {
     producer_name: String,
     is_remote_hulse: bool,
+    /// The producer is closed, and one with another name is being opened.
+    awaits_producer: bool,
     opened_ms: u64,
     /// The last sequence id that the remote had of this producer, if it deduplicates.
     stored_sequence_id: Option<u64>,
@@ -77,6 +80,21 @@ impl Sending {
             producer_name,
             stored_sequence_id: u64::try_from(last_sequence_id).ok(),
             ..Sending::default()
+        }
+    }
+
+    pub fn on_producer_replaced(&mut self, name: String, last_sequence_id: i64, is_hulse: bool) {
+        self.producer_name = name;
+        self.stored_sequence_id = u64::try_from(last_sequence_id).ok();
+        self.is_remote_hulse = is_hulse;
+        self.awaits_producer = false;
+    }
+
+    /// The numbering under whose name the edge link must send an entry.
+    fn numbering_of(&self, entry: &Queued) -> Numbering {
+        match entry.source {
+            Some(source) if !self.is_remote_hulse => Numbering::of(source.stamp.epoch),
+            _ => Numbering::default(),
         }
     }
 
@@ -189,17 +207,31 @@ impl Replicator {
         links: &mut Links,
         ctx: &mut Context<'_>,
     ) -> Result<(), String> {
+        let first_producer = self.producer_id();
         let Step::Sending(sending) = &mut self.step else {
             return Ok(());
         };
         let (topic, ttl) = (&self.topic, self.options.message_ttl);
-        let size_max = links.pool.producer(self.id).map(|it| it.max_message_size());
+        let size_max = links
+            .pool
+            .producer(first_producer)
+            .map(|it| it.max_message_size());
         let size_max = size_max.unwrap_or_default();
-        while !sending.schemas.is_waiting()
+        while !sending.awaits_producer
+            && !sending.schemas.is_waiting()
             && !sending.history.is_running()
             && (sending.pending.back()).is_none_or(|last| Some(last.position) != self.rejected)
             && let Some(next) = sending.queue.pop_front()
         {
+            let numbering = sending.numbering_of(&next);
+            if links.remote == EDGE_REMOTE && numbering != self.numbering {
+                sending.queue.push_front(next);
+                if sending.pending.is_empty() {
+                    sending.awaits_producer = true;
+                    self.replace_producer(numbering, links, ctx);
+                }
+                break;
+            }
             let (position, bytes) = (next.delivery.position, next.delivery.entry.len() as u64);
             let disposition = match Entry::parse(&next.delivery.entry) {
                 Ok(entry) => {
@@ -261,9 +293,9 @@ impl Replicator {
                     demands,
                     needs_second_producer,
                 }) => {
-                    let mut producer_id = self.id;
+                    let mut producer_id = first_producer;
                     if needs_second_producer {
-                        producer_id |= SECOND_PRODUCER;
+                        producer_id = self.id | SECOND_PRODUCER;
                         let producer = links.pool.producer(producer_id);
                         if producer.is_none_or(|producer| producer.stage() != Stage::Open) {
                             sending.queue.push_front(next);

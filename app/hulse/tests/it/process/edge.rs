@@ -117,6 +117,29 @@ fn a_kill_in_the_middle_of_a_chunked_message_repeats_no_chunk() {
 }
 
 #[test]
+fn a_message_that_takes_several_keep_alive_intervals_is_pulled_and_consumed() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = cloud(&folder, &["keepAliveIntervalSeconds=2"]);
+    let large = ["x".repeat(700_000)];
+    publish_singly(&service, "prices", &large);
+    let relay = Relay::start();
+    relay.connect(Some(&service));
+    relay.slow_down();
+    let sets = ["hulse.edge.pullTopics=prices", RETAIN[0], RETAIN[1]];
+    let broker = edge(&folder, &relay.url, &sets);
+    // Its ack needs the connection to have lasted.
+    let arguments = ["consume", "prices", "-s", "cli", "-p", "earliest"];
+    text(run(hulse(&arguments).args(["-n", "1", "--url", &relay.url])));
+    assert_eq!(receive_texts(&broker, "prices", 1), large);
+    for subscription in ["shop", "cli"] {
+        let backlog =
+            || stats(&service, "prices")["subscriptions"][subscription]["msgBacklog"].take();
+        wait_for(backlog, 0);
+    }
+    assert_eq!(stats(&service, "prices")["msgOutCounter"], 2);
+}
+
+#[test]
 fn pulling_resumes_and_a_topic_in_both_directions_does_not_loop() {
     let folder = tempfile::tempdir().unwrap();
     let (service, relay) = (cloud(&folder, &[]), Relay::start());

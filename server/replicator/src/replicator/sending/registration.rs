@@ -103,7 +103,7 @@ impl Replicator {
                 ..request
             })
         };
-        let called = (links.pool).call_for_producer(ctx.now, self.id, self.id, build);
+        let called = (links.pool).call_for_producer(ctx.now, self.producer_id(), self.id, build);
         called.map_err(|error| error.message)
     }
 

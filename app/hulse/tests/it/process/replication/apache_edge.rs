@@ -2,9 +2,13 @@
 
 use super::clients::{finish, producer, subscribe};
 use super::regions::{Mesh, Region, wait_until};
-use crate::process::regions::{RETAIN, Relay, publish, publish_singly, receive_texts, stats};
+use crate::process::regions::{
+    RETAIN, Relay, publish, publish_singly, receive_texts, stats, texts,
+};
 use crate::support::Broker;
 use serde_json::Value;
+use std::path::Path;
+use std::process::Command;
 
 #[test]
 #[ignore = "needs Apache Pulsar"]
@@ -94,4 +98,33 @@ fn lost_receipts_and_a_kill_repeat_no_message_or_chunk_and_pulling_works() {
     });
     finish(producer(apache, &down).send("pulled"));
     assert_eq!(receive_texts(&edge, "down", 1), ["pulled"]);
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn deduplication_drops_no_message_of_a_restored_edge_broker() {
+    let mesh = Mesh::new(vec![Region::apache()]);
+    let apache = &mesh.regions[0];
+    let consumer = subscribe(apache, &mesh.topic, "s", false);
+    let folder = tempfile::tempdir().unwrap();
+    let (data, backup) = (folder.path().join("data"), folder.path().join("backup"));
+    let forward = |data: &Path, prefix: &str| {
+        let sets = [
+            &format!("hulse.edge.serviceUrl=pulsar://{}", apache.binary),
+            &format!("hulse.edge.remoteNamespace={}", mesh.namespace),
+            "hulse.edge.name=shop",
+            "hulse.edge.forwardTopics=t",
+        ];
+        let edge = Broker::start(data, &sets);
+        publish_singly(&edge, "t", &texts(prefix, 0..20));
+        for text in texts(prefix, 0..20) {
+            assert_eq!(finish(consumer.receive()).payload(), text.as_bytes());
+        }
+        edge.signal("TERM");
+    };
+    forward(&data, "before the backup ");
+    let copied = Command::new("cp").arg("-a").args([&data, &backup]).status();
+    assert!(copied.unwrap().success());
+    forward(&data, "after the backup ");
+    forward(&backup, "after the restore ");
 }
