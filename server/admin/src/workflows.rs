@@ -7,9 +7,11 @@ mod inactive;
 mod lease;
 mod namespace_deletion;
 mod recovery;
+mod sharing;
 
 pub(crate) use deletion::Condition;
 pub(crate) use lease::LeasedTopic;
+pub(crate) use sharing::Sharing;
 
 use crate::facade::BrokerFacade;
 

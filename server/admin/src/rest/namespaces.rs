@@ -1,7 +1,12 @@
 //! Lists, creates, migrates and deletes namespaces, and lists their topics.
 
 use super::prelude::*;
+use crate::http::redirect;
 use crate::policies::{is_enforced, normalize_initial_policies, warn_unenforced};
+use crate::workflows::Sharing;
+use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
+use hulse_broker::handle::Urls;
 use hulse_resources::is_default;
 use serde_json::Value;
 
@@ -61,10 +66,26 @@ async fn delete(
     api: Api,
     Namespace(namespace): Namespace,
     Query(query): Query<ForceQuery>,
-) -> ApiResult<Empty> {
+    over_tls: redirect::OverTls,
+    uri: Uri,
+) -> ApiResult<Response> {
+    // Only the cluster that has its topics can tell whether it is empty.
+    if let Ok(Sharing::Foreign(mut clusters)) = api.broker.sharing(&namespace).await
+        && let Some(cluster) = clusters.pop_first()
+        && clusters.is_empty()
+    {
+        let request = ResourceRequest::Cluster { cluster };
+        let record: Value = api.broker.metadata(request).await?;
+        let url = |field| record[field].as_str().map(str::to_owned);
+        let urls = Urls {
+            plain: url("serviceUrl"),
+            tls: url("serviceUrlTls"),
+        };
+        return redirect::to(&urls, over_tls, &uri, false);
+    }
     let force = query.force.is_true();
     api.workflows.delete_namespace(&namespace, force).await?;
-    Ok(Empty::NoContent)
+    Ok(Empty::NoContent.into_response())
 }
 
 async fn topics(

@@ -7,6 +7,7 @@ mod credentials;
 mod leases;
 mod limits;
 mod routing;
+mod sharing;
 #[path = "../../../broker/src/cluster/test_stores.rs"]
 mod test_stores;
 mod waiting_dead_letters;

@@ -1,7 +1,7 @@
 //! Deletes the topics that report their inactivity, and the partitioned topics whose partitions have
 //! deleted themselves.
 
-use super::{Condition, LeasedTopic, Workflows};
+use super::{Condition, LeasedTopic, Sharing, Workflows};
 use crate::http::error::ApiResult;
 use crate::policies::applied::applied_field;
 use futures_util::StreamExt;
@@ -100,6 +100,11 @@ impl Workflows {
         // Without its partition count, a client could create it unpartitioned, which stops replication.
         let clusters = applied_field(&self.broker, topic, "replication_clusters").await?;
         if clusters.as_array().is_some_and(|all| all.len() > 1) {
+            return Ok(());
+        }
+        if self.broker.cluster().is_some()
+            && self.broker.sharing(topic.namespace()).await? != Sharing::Own
+        {
             return Ok(());
         }
         self.delete_unless_used(topic, Condition::Empty).await

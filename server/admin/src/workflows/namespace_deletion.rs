@@ -1,7 +1,8 @@
 //! Deletes a namespace, by force with all that it contains.
 
 use super::lease::Lease;
-use super::{Condition, LeasedTopic, Workflows};
+use super::sharing::belongs_to;
+use super::{Condition, LeasedTopic, Sharing, Workflows};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_events::AdminOp;
 use hulse_model::name::url_decode;
@@ -28,37 +29,29 @@ impl Workflows {
                 "Broker doesn't allow forced deletion of namespaces",
             ));
         }
-        // With a shared configuration store, other clusters would lose it with their topics in it.
-        let clusters: Vec<String> = match self
-            .broker
-            .namespace_policy(namespace, "replication_clusters")
-            .await
-        {
-            Err(error) if force => return Err(error),
-            Err(error) if error.is_not_found() => {
+        match self.broker.sharing(namespace).await {
+            Ok(Sharing::Own) => {}
+            Ok(Sharing::Shared) => {
+                let text = format!(
+                    "Cannot delete the global namespace {namespace}. There are still more than one replication clusters configured."
+                );
+                return Err(ApiError::new(412, text));
+            }
+            Ok(Sharing::Foreign(clusters)) => return Err(belongs_to(namespace, &clusters)),
+            Err(error) if error.is_not_found() && !force => {
                 let text = format!("Namespace {namespace} does not exist.");
                 return Err(ApiError::new(404, text));
             }
-            read => read.unwrap_or_default(),
-        };
-        let reason = match &clusters[..] {
-            [_, _, ..] => format!(
-                "Cannot delete the global namespace {namespace}. There are still more than one replication clusters configured."
-            ),
-            [other] if force && *other != settings.cluster => {
-                format!("Namespace {namespace} belongs to the cluster {other}; delete it there")
-            }
-            _ if !force => return Ok(()),
-            _ => {
-                let (namespace, topic) = (namespace.clone(), None);
-                return self
-                    .broker
-                    .update_metadata(ResourceRequest::CheckNotHeld { namespace, topic })
-                    .await
-                    .map(drop);
-            }
-        };
-        Err(ApiError::new(412, reason))
+            // A namespace whose policies are damaged can still be deleted once it is empty.
+            Err(error) if error.status() == 500 && !force => {}
+            Err(error) => return Err(error),
+        }
+        if force {
+            let (namespace, topic) = (namespace.clone(), None);
+            let request = ResourceRequest::CheckNotHeld { namespace, topic };
+            self.broker.update_metadata(request).await?;
+        }
+        Ok(())
     }
 
     pub async fn delete_namespace(&self, namespace: &NamespaceName, force: bool) -> ApiResult<()> {
@@ -82,17 +75,9 @@ impl Workflows {
             for namespace in self.broker.namespaces(tenant).await? {
                 // Another cluster may be deleting one that is not this cluster's alone.
                 let is_marked = async || {
-                    let clusters = self
-                        .broker
-                        .namespace_policy::<Vec<String>>(&namespace, "replication_clusters")
-                        .await;
-                    matches!(
-                        self.broker.namespace_policy(&namespace, "deleted").await,
-                        Ok(true)
-                    ) && clusters.is_ok_and(|all| {
-                        all.iter()
-                            .all(|it| *it == self.broker.current_settings().cluster)
-                    })
+                    let is_deleted = self.broker.namespace_policy(&namespace, "deleted").await;
+                    matches!(is_deleted, Ok(true))
+                        && matches!(self.broker.sharing(&namespace).await, Ok(Sharing::Own))
                 };
                 let parent = paths::namespace_leases(&namespace);
                 if is_marked().await

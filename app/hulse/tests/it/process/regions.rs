@@ -140,6 +140,7 @@ pub struct Relay {
     target: Mutex<Option<String>>,
     sockets: Mutex<Vec<TcpStream>>,
     is_muted: AtomicBool,
+    is_slow: AtomicBool,
 }
 
 impl Relay {
@@ -175,6 +176,9 @@ impl Relay {
                 if !is_lost && to.write_all(&buffer[..read]).is_err() {
                     break;
                 }
+                if is_response && relay.is_slow.load(SeqCst) {
+                    std::thread::sleep(Duration::from_micros(10) * read as u32);
+                }
             }
             let _ = to.shutdown(Shutdown::Both);
         });
@@ -193,6 +197,11 @@ impl Relay {
             let _ = socket.shutdown(Shutdown::Both);
         }
         self.is_muted.store(false, SeqCst);
+    }
+
+    /// Passes on what the broker sends at 100 kB/s.
+    pub fn slow_down(&self) {
+        self.is_slow.store(true, SeqCst);
     }
 
     /// Drops what the broker sends, until the next [`Relay::connect`].
