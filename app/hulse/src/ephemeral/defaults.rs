@@ -33,6 +33,22 @@ const LISTENERS: [&str; 3] = [
     "bindAddresses",
 ];
 
+/// With an edge link from a file, it would consume the real service's backlog and forward test messages.
+const EDGE_SERVICE: &str = "hulse.edge.serviceUrl";
+const EDGE_LINK: [&str; 8] = [
+    EDGE_SERVICE,
+    "hulse.edge.name",
+    "hulse.edge.forwardTopics",
+    "hulse.edge.pullTopics",
+    "hulse.edge.remoteNamespace",
+    "hulse.edge.authPlugin",
+    "hulse.edge.authParams",
+    "hulse.edge.tlsTrustCertsFilePath",
+];
+
+/// With this from a file, it would leave objects in the real broker's bucket.
+const OFFLOAD_DRIVER: &str = "managedLedgerOffloadDriver";
+
 pub fn apply(mut config: RawConfig) -> Result<RawConfig, ConfigError> {
     let is_set = |key| config.get(key).is_some_and(|it| !it.text.is_empty());
     let is_from_file = |key| {
@@ -61,6 +77,16 @@ pub fn apply(mut config: RawConfig) -> Result<RawConfig, ConfigError> {
         .into_iter()
         .chain(LISTENERS.map(|key| (key, "")));
     values.extend(others.filter(|(key, _)| is_set(key) && is_from_file(key)));
+    if is_set(EDGE_SERVICE) && is_from_file(EDGE_SERVICE) {
+        tracing::warn!(
+            "--ephemeral ignores the edge link of a file, unless --set gives {EDGE_SERVICE}"
+        );
+        values.extend(EDGE_LINK.map(|key| (key, "")));
+    }
+    if is_set(OFFLOAD_DRIVER) && is_from_file(OFFLOAD_DRIVER) {
+        tracing::warn!("--ephemeral does not offload, unless --set gives {OFFLOAD_DRIVER}");
+        values.push((OFFLOAD_DRIVER, ""));
+    }
     for (key, value) in values {
         config.put(key.to_owned(), value.to_owned(), ORIGIN)?;
     }

@@ -132,6 +132,34 @@ fn a_file_does_not_choose_its_addresses_and_stored_data_is_refused() {
 }
 
 #[test]
+fn a_file_links_it_to_no_service_or_bucket_unless_an_option_names_that() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, bucket) = (directory.path().join("edge.conf"), directory.path());
+    let service = "hulse.edge.serviceUrl=pulsar://127.0.0.1:1";
+    let driver = "managedLedgerOffloadDriver=filesystem";
+    let others = format!(
+        "hulse.edge.name=shop\nhulse.edge.forwardTopics=t\nhulse.edge.pullTopics=down\n\
+         managedLedgerOffloadThresholdInBytes=0\nfileSystemURI={}",
+        bucket.display()
+    );
+    std::fs::write(&file, format!("{service}\n{driver}\n{others}")).unwrap();
+    for options in [&[][..], &["--set", service, "--set", driver]] {
+        let mut command = hulse(&["standalone", "--ephemeral", "-c"]);
+        let (mut child, urls) = spawn(command.arg(&file).args(options));
+        let web = urls["webServiceUrl"].as_str().unwrap();
+        let topic = "/admin/v2/persistent/public/default/t";
+        assert_eq!(request(web, "PUT", topic, "").0, 204);
+        let (_, cursors) = request(web, "GET", &format!("{topic}/internalStats"), "");
+        assert_eq!(cursors.contains("edge\""), !options.is_empty(), "{cursors}");
+        let (_, settings) = request(web, "GET", "/admin/v2/brokers/configuration/runtime", "");
+        let settings: Value = serde_json::from_str(&settings).unwrap();
+        let has_driver = settings["managedLedgerOffloadDriver"] == "filesystem";
+        assert_eq!(has_driver, !options.is_empty());
+        assert!(child.wait().unwrap().success());
+    }
+}
+
+#[test]
 fn a_failed_start_tells_the_fixture_why() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = port.local_addr().unwrap().port().to_string();
