@@ -27,7 +27,7 @@ pub(crate) async fn delete(store: Arc<Store>, objects: &LedgerObjects) -> Result
                 }
             }
         }
-        Kind::Other => {}
+        Kind::Other(_) => {}
     }
     for key in &keys {
         unless_missing(key, store.objects.delete(&Path::from(&**key)).await)?;

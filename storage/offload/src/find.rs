@@ -1,11 +1,13 @@
 //! Lists the copies of one log, whose keys have a common prefix.
 
 use crate::offloader::Shared;
-use crate::stores::Kind;
+use crate::stores::{Kind, Store};
 use crate::{download, errors};
 use futures_util::{StreamExt, TryStreamExt, future, stream};
 use hulse_managed_ledger::offload::{FoundCopy, LedgerObjects, OffloadError};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
+use object_store::{ObjectStoreExt, PutPayload};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,21 +16,21 @@ const PREFIX_LENGTH: usize = 18;
 
 const CONCURRENT_READS: usize = 8;
 
+/// An empty file in the directory of the `filesystem` driver. It shows that the volume is mounted.
+const MOUNTED_MARKER: &str = "hulse-mounted";
+
 pub(crate) async fn find(
     shared: &Arc<Shared>,
     like: &LedgerObjects,
+    must_be_complete: bool,
 ) -> Result<Vec<FoundCopy>, OffloadError> {
     let prefix = &like.data_key()[..PREFIX_LENGTH];
     let keys = shared.stores.with_any_key(like, |store| async move {
-        let is_sorted = !matches!(store.kind, Kind::Directory(_));
-        let all = store.objects.list_with_offset(None, &Path::from(prefix));
-        let keys = all.map_ok(|it| it.location.to_string());
-        let keys =
-            keys.try_take_while(|key| future::ready(Ok(!is_sorted || key.starts_with(prefix))));
-        let keys = keys.try_filter(|key| future::ready(key.starts_with(prefix)));
-        keys.try_collect::<Vec<_>>()
-            .await
-            .map_err(|error| errors::convert(prefix, &error))
+        match &store.kind {
+            Kind::S3(bucket, _) => list_bucket(bucket, prefix).await,
+            Kind::Other(bucket) => list_bucket(bucket.as_ref(), prefix).await,
+            Kind::Directory(_) => list_directory(&store, prefix, must_be_complete).await,
+        }
     });
     let mut counts = BTreeMap::<(i64, u64), u32>::new();
     for copy in keys
@@ -55,6 +57,57 @@ pub(crate) async fn find(
         })
     });
     examined.buffered(CONCURRENT_READS).try_collect().await
+}
+
+/// Not every store lists keys in order, so the store itself must select them.
+async fn list_bucket(
+    bucket: &dyn PaginatedListStore,
+    prefix: &str,
+) -> Result<Vec<String>, OffloadError> {
+    let (mut keys, mut page_token) = (Vec::new(), None);
+    loop {
+        let options = PaginatedListOptions {
+            page_token,
+            ..PaginatedListOptions::default()
+        };
+        let page = bucket.list_paginated(Some(prefix), options).await;
+        let page = page.map_err(|error| errors::convert(prefix, &error))?;
+        let listed = page.result.objects.iter();
+        keys.extend(listed.map(|object| object.location.to_string()));
+        page_token = page.page_token;
+        if page_token.is_none() {
+            keys.retain(|key| key.starts_with(prefix));
+            return Ok(keys);
+        }
+    }
+}
+
+/// A missing bucket is an error, but a volume that is not mounted looks like one whose files were deleted.
+async fn list_directory(
+    store: &Store,
+    prefix: &str,
+    must_be_complete: bool,
+) -> Result<Vec<String>, OffloadError> {
+    let all = store.objects.list(None);
+    let keys = all.map_ok(|object| object.location.to_string());
+    let keys =
+        keys.try_filter(|key| future::ready(key.starts_with(prefix) || key == MOUNTED_MARKER));
+    let keys = keys.try_collect::<Vec<_>>().await;
+    let mut keys = keys.map_err(|error| errors::convert(prefix, &error))?;
+    let has_marker = keys.extract_if(.., |key| key == MOUNTED_MARKER).count() > 0;
+    if has_marker {
+        return Ok(keys);
+    }
+    if !keys.is_empty() {
+        // For the topics that have no file left. If it cannot be written, the operator is asked for it.
+        let marker = Path::from(MOUNTED_MARKER);
+        _ = store.objects.put(&marker, PutPayload::new()).await;
+    } else if must_be_complete {
+        return Err(OffloadError::Unavailable(format!(
+            "the directory of fileSystemURI has none of them. Mount its volume; if that is done, create the empty file {MOUNTED_MARKER} in it"
+        )));
+    }
+    Ok(keys)
 }
 
 /// The ledger and the second half of the id, from what follows the prefix in either key of a copy.

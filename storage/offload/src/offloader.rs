@@ -111,8 +111,13 @@ impl Offloader {
                 let verify = async move { read::verify(&shared, &objects, entries).await };
                 reply_when_done(op_id, verify, on_reply);
             }
-            OffloadRequest::Find { op_id, like } => {
-                let task = tokio::spawn(async move { find::find(&shared, &like).await });
+            OffloadRequest::Find {
+                op_id,
+                like,
+                must_be_complete,
+            } => {
+                let task =
+                    tokio::spawn(async move { find::find(&shared, &like, must_be_complete).await });
                 tokio::spawn(async move {
                     on_reply(OffloadReply::Found {
                         op_id,

@@ -15,6 +15,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::signer::Url;
 use object_store::{ClientOptions, ObjectStore, RetryConfig, StaticCredentialProvider};
@@ -109,11 +110,11 @@ pub(crate) struct Store {
     pub(crate) downloads: Semaphore,
 }
 
-/// What the cleanup of an interrupted upload needs beyond [`ObjectStore`].
+/// What listings and the cleanup of an interrupted upload need beyond [`ObjectStore`].
 pub(crate) enum Kind {
     S3(AmazonS3, HttpClient),
     Directory(PathBuf),
-    Other,
+    Other(Arc<dyn PaginatedListStore>),
 }
 
 type Clients = HashMap<(Location, Option<AccessKey>), Arc<Store>>;
@@ -288,7 +289,8 @@ fn gcs(location: &Location, own: &StoreKeys, key_file: &str, http: Connector) ->
     }
     // A parse error could quote the key file.
     let refusal = |_| OffloadError::Refused("the GCS credentials cannot be loaded".to_owned());
-    Ok((Arc::new(builder.build().map_err(refusal)?), Kind::Other))
+    let store = Arc::new(builder.build().map_err(refusal)?);
+    Ok((store.clone(), Kind::Other(store)))
 }
 
 fn azure(location: &Location, own: StoreKeys, http: Connector) -> Connected {
@@ -305,10 +307,8 @@ fn azure(location: &Location, own: StoreKeys, http: Connector) -> Connected {
         true => refuse_unconfigured(builder.get_config_value(&AzureConfigKey::Endpoint))?,
         false => builder = builder.with_endpoint(own.endpoint).with_use_emulator(false),
     }
-    Ok((
-        Arc::new(builder.build().map_err(misconfigured)?),
-        Kind::Other,
-    ))
+    let store = Arc::new(builder.build().map_err(misconfigured)?);
+    Ok((store.clone(), Kind::Other(store)))
 }
 
 /// The directory is not created: it may be a volume that is not mounted.

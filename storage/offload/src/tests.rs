@@ -484,6 +484,33 @@ fn a_store_is_verified_against_the_trust_file() {
 }
 
 #[test]
+fn a_directory_without_a_logs_copies_proves_nothing_unless_it_is_known_to_be_mounted() {
+    let directory = tempfile::tempdir().unwrap();
+    let offloader = on_directory(directory.path(), &ledger([10, 20, 30]));
+    let count = |like, must_be_complete| {
+        let find = OffloadRequest::Find {
+            op_id: 5,
+            like,
+            must_be_complete,
+        };
+        let OffloadReply::Found { result, .. } = start(&offloader, find).recv().unwrap() else {
+            panic!()
+        };
+        result.map(|found| found.len())
+    };
+    let mut trimmed = files();
+    trimmed.copy.id.0 = 5;
+    assert_eq!(count(trimmed.clone(), false), Ok(0));
+    // Another topic may offload to a bare mount point.
+    run(&offloader, upload(3)).unwrap();
+    let error = count(trimmed.clone(), true).unwrap_err();
+    assert!(error.to_string().contains("hulse-mounted"), "{error}");
+    // Copies from before the restore are on the volume.
+    assert_eq!(count(files(), true), Ok(1));
+    assert_eq!(count(trimmed, true), Ok(0));
+}
+
+#[test]
 fn the_copies_of_a_log_are_found_by_their_prefix() {
     let directory = tempfile::tempdir().unwrap();
     let offloader = on_directory(directory.path(), &ledger([10, 20, 30]));
@@ -500,6 +527,7 @@ fn the_copies_of_a_log_are_found_by_their_prefix() {
     let find = OffloadRequest::Find {
         op_id: 5,
         like: files(),
+        must_be_complete: true,
     };
     let OffloadReply::Found { result, .. } = start(&offloader, find).recv().unwrap() else {
         panic!()

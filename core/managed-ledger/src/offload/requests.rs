@@ -74,9 +74,13 @@ pub enum OffloadRequest {
         entries: i64,
     },
     /// Lists the copies in the same store whose id has the same first half. Reply: `Found`.
+    ///
+    /// With `must_be_complete`, what is not listed counts as deleted. The request then fails for a
+    /// directory that may only be a mount point.
     Find {
         op_id: OpId,
         like: Box<LedgerObjects>,
+        must_be_complete: bool,
     },
     /// Cancels the uploads of these copies, and deletes whatever exists of them. Reply: `Done`.
     Delete {

@@ -18,22 +18,32 @@ pub(crate) const PROPERTY: &str = "hulse.restored";
 impl ManagedLedger {
     /// Goes on to recover the ledgers, at once unless the list was restored.
     pub(super) fn find_copies(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let is_restored = compacted::ledger_in(&self.list, PROPERTY).is_some();
-        let Some(location) = is_restored
-            .then(|| self.settings.offload.target().ok())
-            .flatten()
-        else {
+        let Some(first) = compacted::ledger_in(&self.list, PROPERTY) else {
+            return self.recover_ledgers(now, effects);
+        };
+        // A broker may start without the offload settings, or the restored policies may lack them.
+        let mut copies = self.list.ledgers.iter().rev();
+        let latest = copies.find_map(|listed| Some(listed.copy.as_ref()?.location.clone()));
+        let Some(location) = self.settings.offload.target().ok().or(latest) else {
             compacted::set(&mut self.list, PROPERTY, None);
             return self.recover_ledgers(now, effects);
         };
+        // Ledgers leave the bookies in order. While the first is there, no message is only in the store.
+        let has_first = (self.list.ledgers.first())
+            .is_some_and(|listed| listed.ledger == first && listed.copy.is_none());
+        let must_be_complete = !has_first;
         let like = Box::new(self.objects_of(0, &copy((self.copy_prefix(), 0), &location, now)));
         let mut ctx = Context {
             now,
             calls: &mut self.calls,
             effects,
         };
-        let procedure = Procedure::begin(&mut ctx, Caller::Log, async |stores| {
-            let request = |op_id| OffloadRequest::Find { op_id, like };
+        let procedure = Procedure::begin(&mut ctx, Caller::Log, async move |stores| {
+            let request = |op_id| OffloadRequest::Find {
+                op_id,
+                like,
+                must_be_complete,
+            };
             let call = stores.call(request, |reply| match reply {
                 Offload(OffloadReply::Found { result, .. }) => Some(result),
                 _ => None,

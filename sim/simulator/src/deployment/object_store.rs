@@ -40,16 +40,16 @@ impl ObjectBackup {
 }
 
 impl State {
-    /// The answer to ListObjectsV2, in one page.
+    /// The answer to ListObjectsV2, in one page. The order is not promised, so it is reversed.
     fn listing(&self, query: &str) -> Bytes {
-        let after = query
-            .split('&')
-            .find_map(|it| it.strip_prefix("start-after="));
+        let prefix = query.split('&').find_map(|it| it.strip_prefix("prefix="));
+        let prefix = prefix.unwrap_or_default();
         let all = self
             .objects
             .iter()
+            .rev()
             .filter_map(|(path, it)| Some((path.rsplit_once('/')?.1, it.0.len())));
-        let items = all.filter(|(key, _)| Some(*key) > after).map(|(key, size)| {
+        let items = all.filter(|(key, _)| key.starts_with(prefix)).map(|(key, size)| {
             format!("<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>2020-01-01T00:00:00Z</LastModified></Contents>")
         });
         format!(
