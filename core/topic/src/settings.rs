@@ -443,17 +443,30 @@ impl TopicSettings {
         }
         apply_override(&mut settings.backlog_bytes, &policies.backlog_bytes);
         apply_override(&mut settings.backlog_age, &policies.backlog_age);
-        for quota in [&mut settings.backlog_bytes, &mut settings.backlog_age] {
-            if policies.is_held && quota.policy == BacklogQuotaPolicy::ConsumerBacklogEviction {
-                *quota = BacklogQuota::UNLIMITED;
-            }
-        }
         apply_override(&mut settings.replicators.remotes, &policies.replication);
         apply_override(&mut settings.replicators.rate, &policies.replicator_rate);
         if policies.migrated_to.is_some() {
             settings.migrated_to.clone_from(&policies.migrated_to);
         }
+        if policies.is_held {
+            settings.suspend_expiry();
+        }
         settings
+    }
+
+    /// Stops all that removes a backlog. A quota that relied on that would block the producers for good.
+    fn suspend_expiry(&mut self) {
+        let mut has_removal = !std::mem::take(&mut self.message_ttl).is_zero();
+        has_removal |= !std::mem::take(&mut self.subscription_expiry).is_zero();
+        let quotas = [&mut self.backlog_bytes, &mut self.backlog_age];
+        has_removal |= quotas.iter().any(|quota| {
+            quota.limit.is_some() && quota.policy == BacklogQuotaPolicy::ConsumerBacklogEviction
+        });
+        if has_removal {
+            for quota in quotas {
+                *quota = BacklogQuota::UNLIMITED;
+            }
+        }
     }
 
     /// Whether a topic or its subscriptions are deleted after a time without clients.

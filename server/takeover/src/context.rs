@@ -246,6 +246,18 @@ impl Pass<'_> {
         Ok(end)
     }
 
+    /// Whether a ledger is missing, and the brokers may go on without it. Fails if they may not.
+    pub async fn is_given_up(&self, ledger: i64) -> Result<bool> {
+        if self.cluster.ledgers.describe(&[ledger]).await?[0].is_some() {
+            return Ok(false);
+        }
+        anyhow::ensure!(
+            self.broker().topics.skip_unreadable_entries,
+            "ledger {ledger} does not exist. To go on without it, set autoSkipNonRecoverableData=true"
+        );
+        Ok(true)
+    }
+
     /// A new ledger. Only a conversion stores it.
     pub async fn create_ledger(
         &self,

@@ -2,6 +2,7 @@
 //! topics, and Hulse to all.
 
 use crate::context::Pass;
+use crate::dead_letters;
 use crate::log::{Log, metadata_of};
 use crate::report::FindingKind;
 use anyhow::Result;
@@ -28,7 +29,13 @@ pub(crate) async fn report(
         pass.note(FindingKind::Deletion, topic, text)
     });
     let mut cursors = log.cursors.clone();
-    let compaction = cursors.remove(COMPACTION_SUBSCRIPTION);
+    let mut compaction = cursors.remove(COMPACTION_SUBSCRIPTION);
+    // A broker creates it when it loads the topic.
+    if settings.compaction.threshold_bytes > 0 && !settings.compaction.check_interval.is_zero() {
+        compaction.get_or_insert(Cursor::at(ranges.start()));
+    }
+    let kept = dead_letters::kept(topic, log, settings);
+    cursors.extend(kept.map(|cursor| ("its first subscription".to_owned(), cursor)));
     if let Remotes::Known(remotes) = &settings.replicators.remotes {
         let is_orphan = |name: &str| {
             remote_of_cursor(name).is_some_and(|it| !remotes.iter().any(|remote| remote == it))
@@ -95,7 +102,9 @@ pub(crate) async fn report(
     }
     if !settings.subscription_expiry.is_zero() {
         for (name, cursor) in cursors.iter().filter(|(name, it)| {
-            CursorRole::of(name) == CursorRole::User && !it.properties().contains_key(REPLICATED)
+            log.cursors.contains_key(*name)
+                && CursorRole::of(name) == CursorRole::User
+                && !it.properties().contains_key(REPLICATED)
         }) {
             let (backlog, seconds) = (
                 entries(cursor.backlog(&ranges)),
@@ -116,20 +125,26 @@ pub(crate) async fn report(
     if !expired.is_empty() {
         let entries = entries(expired.iter().map(|it| it.entries.unsigned_abs()).sum());
         let bytes: i64 = expired.iter().map(|it| it.size).sum();
+        let view = if log.compacted.is_some() {
+            "; the compacted view keeps the latest message of each key"
+        } else {
+            ""
+        };
         report(format!(
-            "{entries} of {bytes} bytes, which no subscription needs and retention does not keep"
+            "{entries} of {bytes} bytes, which no subscription needs and retention does not keep{view}"
         ));
     }
     let policy = settings.inactive_topics;
     let has_backlog = |cursor: &Cursor| cursor.backlog(&ranges) > 0;
     let matches_mode = match policy.mode {
-        InactiveTopicMode::NoSubscriptions => !log
-            .cursors
-            .keys()
-            .any(|name| CursorRole::of(name).keeps_topic_active()),
+        InactiveTopicMode::NoSubscriptions => {
+            let mut names = log.cursors.keys();
+            compaction.is_none() && !names.any(|name| CursorRole::of(name).keeps_topic_active())
+        }
         InactiveTopicMode::SubscriptionsCaughtUp => !compaction.as_ref().is_some_and(has_backlog),
     };
-    let is_unused = matches_mode && !cursors.values().any(has_backlog);
+    let has_keys = (log.compacted.as_ref()).is_some_and(|view| view.entries > 0);
+    let is_unused = matches_mode && !has_keys && !cursors.values().any(has_backlog);
     let kept_for = if ranges.is_empty() {
         Some(Duration::ZERO)
     } else {

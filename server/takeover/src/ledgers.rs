@@ -29,6 +29,9 @@ const UNCONFIRMED_BYTES_MAX: usize = 2 * 1024 * 1024;
 const UNCONFIRMED_ENTRIES_MAX: usize = 1000;
 const DELETIONS_AT_ONCE: usize = 64;
 
+/// A check looks for holes among this many entries at the end of an open ledger.
+const UNCONFIRMED_MAX: i64 = 1000;
+
 /// The ledgers of a cluster, on bookies and in object stores.
 pub(crate) struct Ledgers {
     metadata: Store,
@@ -87,7 +90,22 @@ impl Ledgers {
                 Err(_) => absent = Some(probe),
             }
         }
+        let count = self.count_before_hole(ledger, count).await;
         Ok(((count, count.unsigned_abs() * entry_bytes), true))
+    }
+
+    /// In a striped ledger, an unconfirmed entry can be missing although later ones were stored.
+    async fn count_before_hole(&self, ledger: i64, count: i64) -> i64 {
+        let mut next = (count - UNCONFIRMED_MAX).max(0);
+        while next < count
+            && let Ok(bodies) = self.read(ledger, None, next, count - 1).await
+        {
+            next += bodies.len() as i64;
+        }
+        while next < count && self.entry(ledger, next).await.is_ok() {
+            next += 1;
+        }
+        next
     }
 
     /// The bodies of one or more entries from `first` up to `last`, from `copy` if there is one.

@@ -11,6 +11,7 @@
 mod commands;
 mod compacted;
 mod context;
+mod dead_letters;
 mod expiry;
 mod hulse;
 mod journal;
@@ -20,6 +21,7 @@ mod policies;
 mod pulsar;
 mod report;
 mod schemas;
+mod settings;
 mod state;
 mod walk;
 

@@ -138,16 +138,29 @@ pub(crate) async fn add_cursor(
         .get(COMPACTED_LEDGER)
         .filter(|_| name == COMPACTION_SUBSCRIPTION)
     {
-        let (entries, _) = pass.end_of(ledger).await.context("its compacted ledger")?;
-        let horizon = ranges.at_or_before(mark_delete).unwrap_or(mark_delete);
-        log.compacted = Some(Compacted {
-            format: Target::Pulsar,
-            ledger,
-            entries,
-            horizon,
-        });
-        log.leftovers.push(ledger);
         cursor.set_property(COMPACTED_LEDGER, None);
+        if pass
+            .is_given_up(ledger)
+            .await
+            .context("its compacted view")?
+        {
+            let text = format!(
+                "ledger {ledger} does not exist, so the compacted view is lost with the keys that only it had"
+            );
+            pass.note(FindingKind::Warning, topic, text);
+            // The entries that are left must stay until they are compacted again.
+            cursor = Cursor::at(ranges.start());
+        } else {
+            let (entries, _) = pass.end_of(ledger).await.context("its compacted ledger")?;
+            let horizon = ranges.at_or_before(mark_delete).unwrap_or(mark_delete);
+            log.compacted = Some(Compacted {
+                format: Target::Pulsar,
+                ledger,
+                entries,
+                horizon,
+            });
+            log.leftovers.push(ledger);
+        }
     }
     let internal = cursor
         .string_properties()

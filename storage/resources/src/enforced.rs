@@ -115,9 +115,7 @@ pub fn policies_of_topic(
     Ok(Policies {
         is_held: true,
         retention: keep.retention,
-        message_ttl: keep.message_ttl,
         inactive_topics: keep.inactive_topics,
-        subscription_expiry: keep.subscription_expiry,
         offload: Some(Box::new(offload)),
         ..policies
     })

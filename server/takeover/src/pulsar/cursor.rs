@@ -16,13 +16,15 @@ use hulse_managed_ledger::formats::proto::{
 use hulse_model::{AckSet, Position};
 use prost::Message;
 
-/// More ranges go to a ledger, as in Pulsar, and as bitmaps if those are smaller.
+/// More ranges go to a ledger, as in Pulsar.
 const NODE_RANGES_MAX: usize = 1000;
-const RANGE_BYTES: usize = 20;
 const NODE_BYTES_MAX: usize = 256 * 1024;
 
 /// The default of `managedLedgerMaxUnackedRangesToPersist`.
 const RANGES_KEPT: usize = 10_000;
+
+/// With this setting, Pulsar 4.0 and later read acks as bitmaps. Without it, they ignore those.
+const BITMAPS_SETTING: &str = "managedLedgerPersistIndividualAckAsLongArray";
 
 /// Whether a cursor's node has Pulsar's format. Hulse stores no position in it.
 pub(crate) fn is_pulsars(value: &Bytes) -> bool {
@@ -53,7 +55,10 @@ pub(super) async fn read(
     };
     if ledger != -1 {
         leftovers.push(ledger);
-        if let (entries @ 1.., _) = pass.end_of(ledger).await? {
+        // Pulsar too goes back to the node's older state then.
+        if !pass.is_given_up(ledger).await?
+            && let (entries @ 1.., _) = pass.end_of(ledger).await?
+        {
             let last = pass.cluster.ledgers.entry(ledger, entries - 1).await?;
             state = PositionInfo::decode(last)
                 .with_context(|| format!("the last entry of ledger {ledger} is damaged"))?;
@@ -153,17 +158,21 @@ pub(super) async fn write(
         batched_entry_deletion_index_info: batches.collect(),
         ..PositionInfo::default()
     };
-    let (count, bitmaps) = (cursor.acked_runs().count(), bitmaps(cursor));
-    if count > NODE_RANGES_MAX
-        && bitmaps.iter().map(Message::encoded_len).sum::<usize>() < count * RANGE_BYTES
-    {
-        state.individual_deleted_message_ranges = bitmaps;
-    } else {
-        let range = |it: Run| MessageRange {
-            lower_endpoint: nested(it.ledger, it.first - 1),
-            upper_endpoint: nested(it.ledger, it.last),
-        };
-        state.individual_deleted_messages = cursor.acked_runs().map(range).collect();
+    let count = cursor.acked_runs().count();
+    let range = |run: Run| MessageRange {
+        lower_endpoint: nested(run.ledger, run.first - 1),
+        upper_endpoint: nested(run.ledger, run.last),
+    };
+    // Every version of Pulsar reads ranges.
+    state.individual_deleted_messages = cursor.acked_runs().map(range).collect();
+    let reads_bitmaps = pass.setting(BITMAPS_SETTING) != Some("false");
+    if state.encoded_len() > pass.entry_bytes_max() && reads_bitmaps {
+        state.individual_deleted_messages.clear();
+        state.individual_deleted_message_ranges = bitmaps(cursor);
+        let text = format!(
+            "the {count} ranges of acks of the subscription {name} fit only as bitmaps; Pulsar delivers their messages again unless it is 4.0 or later and has {BITMAPS_SETTING}=true"
+        );
+        pass.note(FindingKind::Warning, topic, text);
     }
     let kept = pass
         .setting("managedLedgerMaxUnackedRangesToPersist")

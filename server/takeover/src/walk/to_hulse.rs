@@ -9,7 +9,7 @@ use crate::pulsar::buffer::{INDEXES, SEGMENTS, SNAPSHOTS, Snapshots};
 use crate::pulsar::transaction_logs::{self, COORDINATOR_PREFIX, PENDING_ACK_SUFFIX};
 use crate::pulsar::{self, system_topic};
 use crate::report::FindingKind;
-use crate::schemas;
+use crate::{dead_letters, schemas, settings};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -31,9 +31,10 @@ const LOAD_MANAGER_PREFIX: &str = "loadbalancer-";
 /// The root of Pulsar 5's scalable topics.
 const SCALABLE_TOPICS: &str = "/topics";
 
-/// Converts the coordinators, and refuses scalable topics.
+/// Converts the coordinators, and refuses scalable topics and the settings that Hulse lacks.
 pub(super) async fn begin(walk: &Walk<'_>) -> Result<()> {
     let pass = walk.pass;
+    settings::refuse_essential(pass);
     for namespace in namespaces_below(walk.store(), SCALABLE_TOPICS).await? {
         for name in walk
             .store()
@@ -394,7 +395,16 @@ async fn convert_topic(
     log.aborted = snapshots
         .aborted_entries(pass, topic.as_str(), &log)
         .await?;
+    dead_letters::remove_subscription(&mut log, &settings);
     let new = hulse::write(pass, &log).await?;
+    // A topic with a full list takes no messages, and a little more would not fit into the metadata store.
+    let bytes = new.list.as_ref().map_or(0, Bytes::len);
+    let bytes_max = log_settings.list_bytes_max / 16 * 15;
+    ensure!(
+        bytes <= bytes_max,
+        "the list of its {} ledgers takes {bytes} bytes, and Hulse needs it below {bytes_max}: let Pulsar trim the topic",
+        log.list.ledgers.len()
+    );
     if pass.is_converting() {
         let found = hulse::read(
             pass,

@@ -1,6 +1,8 @@
 //! The steps of a hand-back.
 
 use super::{Namespace, TOPICS_AT_ONCE, Walk, is_log_of};
+use crate::context::Pass;
+use crate::dead_letters;
 use crate::hulse::{self, Coordinators};
 use crate::journal::{Plan, Step};
 use crate::ledgers::Written;
@@ -15,6 +17,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_cursor::Cursor;
+use hulse_events::CursorRole;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::transactions::coordinator_of;
 use hulse_model::name::url_decode;
@@ -255,6 +258,8 @@ async fn convert_topic(
             .entry(COMPACTION_SUBSCRIPTION.to_owned())
             .or_insert(start);
     }
+    dead_letters::add_subscription(pass, topic, &mut log, &settings);
+    refuse_reserved_names(pass, &log)?;
     pulsar::adapt(pass, &mut log).await?;
     let new = pulsar::write(pass, topic.as_str(), &log).await?;
     if pass.is_converting() {
@@ -264,4 +269,20 @@ async fn convert_topic(
     plan.leave(std::mem::take(&mut log.leftovers));
     old.replace(&new, &path, Step::Last, plan);
     Ok(log)
+}
+
+/// Pulsar takes every cursor whose name begins with its prefix for a replicator, and deletes it unless the
+/// rest names a cluster.
+fn refuse_reserved_names(pass: &Pass<'_>, log: &Log) -> Result<()> {
+    let prefix = pass
+        .setting("replicatorPrefix")
+        .filter(|prefix| !prefix.is_empty());
+    let prefix = prefix.unwrap_or("pulsar.repl");
+    for name in log.cursors.keys() {
+        ensure!(
+            CursorRole::of(name) != CursorRole::User || !name.starts_with(prefix),
+            "Pulsar would delete the subscription {name}, because its name begins with {prefix}: move its consumers to another one, and delete it"
+        );
+    }
+    Ok(())
 }

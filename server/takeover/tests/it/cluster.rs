@@ -386,6 +386,16 @@ impl Cluster {
         }
     }
 
+    /// Repeats the last entry of a closed ledger until it has `count`.
+    pub fn grow_ledger(&mut self, ledger: i64, count: usize) {
+        let entries = self.entries.get_mut(&ledger).unwrap();
+        entries.resize(count, entries.last().unwrap().clone());
+        let bytes = entries.iter().map(|entry| entry.len() as u64).sum();
+        let stored = metadata::decode(&self.get(&ledger_path(ledger))).unwrap();
+        let closed = metadata::closed(stored, count as i64 - 1, bytes);
+        self.set(&ledger_path(ledger), metadata::encode(&closed));
+    }
+
     pub fn delete_ledger(&mut self, ledger: i64) -> Result<(), LedgerError> {
         self.entries
             .remove(&ledger)

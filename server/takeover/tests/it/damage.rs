@@ -163,6 +163,21 @@ fn a_missing_ledger_is_only_a_warning_if_brokers_may_skip_it() {
 
 /// No value may cause a panic, or an error without a subject.
 #[test]
+fn brokers_that_may_skip_missing_ledgers_let_a_takeover_pass_any_of_a_topic() {
+    let mut original = Cluster::of(RELEASES[0]);
+    original.settings.topics.skip_unreadable_entries = true;
+    let mut refusals = Vec::new();
+    for &ledger in original.entries.keys() {
+        let mut cluster = original.clone();
+        cluster.delete_ledger(ledger).unwrap();
+        refusals.extend(cluster.try_run(Run).all(Refusal));
+    }
+    // Without their schema, the policies and aborted transactions in a system topic are unknown.
+    refusals.retain(|text| !(text.contains("/__") && text.contains("of its schema")));
+    assert_eq!(refusals, [""; 0]);
+}
+
+#[test]
 fn any_flipped_bit_is_accepted_or_refused() {
     let rng = &mut fastrand::Rng::with_seed(1);
     for release in RELEASES {

@@ -1,11 +1,15 @@
 //! Refusals, and the other findings.
 
 use crate::cluster::{Cluster, PLAIN, RELEASES};
-use hulse_cursor::Cursor;
-use hulse_managed_ledger::formats::proto::{KeyValue, ManagedCursorInfo, ManagedLedgerInfo};
+use hulse_cursor::{Cursor, PositionSet};
+use hulse_events::InactiveTopicMode;
+use hulse_managed_ledger::formats::proto::{
+    KeyValue, ManagedCursorInfo, ManagedLedgerInfo, PositionInfo,
+};
 use hulse_model::Position;
 use hulse_takeover::Command::{Check, HandBack, Run};
-use hulse_takeover::FindingKind::{Deletion, Unenforced};
+use hulse_takeover::FindingKind::{Deletion, Unenforced, Warning};
+use prost::Message;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -311,6 +315,13 @@ fn a_hand_back_names_what_prevents_it() {
     assert_refused(&[TOPIC, "no edge link"], &|it| {
         it.set(&edge, it.get(&format!("{PLAIN}/cumulative")))
     });
+    assert_refused(
+        &[TOPIC, "would delete the subscription pulsar.replay"],
+        &|it| {
+            let cursor = it.get(&format!("{PLAIN}/cumulative"));
+            it.set(&format!("{PLAIN}/pulsar.replay"), cursor)
+        },
+    );
     for (property, reason) in [
         ("hulse.damaged.1.2.3", "dropped messages unseen"),
         (
@@ -355,4 +366,120 @@ fn a_hand_back_names_what_prevents_it() {
     assert_refused(&["deletion or expansion is unfinished"], &|it| {
         it.set("/hulse/deletions/topic", "")
     });
+}
+
+#[test]
+fn a_setting_that_applications_rely_on_stops_a_takeover_but_no_hand_back() {
+    let event_time = "org.apache.pulsar.compaction.EventTimeCompactionServiceFactory";
+    for (key, value) in [
+        ("functionsWorkerEnabled", "true"),
+        ("messagingProtocols", "kafka"),
+        ("haProxyProtocolEnabled", "true"),
+        ("compactionServiceFactoryClassName", event_time),
+    ] {
+        let set = |cluster: &mut Cluster| {
+            let setting = (key.to_owned(), value.to_owned());
+            cluster.settings.configuration.push(setting);
+        };
+        assert_refused(&[&format!("Hulse lacks {key}={value}")], set);
+        let mut held = Cluster::of(RELEASES[0]);
+        held.run(Run);
+        held.start_broker();
+        set(&mut held);
+        held.run(Check);
+        held.run(HandBack);
+    }
+}
+
+#[test]
+fn a_ledger_list_that_would_take_no_more_messages_is_refused_before_the_stop() {
+    assert_refused(&[TOPIC, "let Pulsar trim the topic"], |cluster| {
+        set_property(cluster, "padding", &"x".repeat(960_000))
+    });
+}
+
+#[test]
+fn a_check_reports_no_deletion_of_what_waits_for_a_compaction_or_a_first_subscription() {
+    let none = json!({"retentionTimeInMinutes": 0, "retentionSizeInMB": 0});
+    let compacting = json!({"retention_policies": none, "compaction_threshold": 1_000_000});
+    let unused = |cluster: &mut Cluster| {
+        unsubscribe(cluster);
+        cluster.settings.topics.inactive_topics.is_enabled = true;
+    };
+    assert_eq!(deletions(&compacting, unused), [""; 0]);
+    let dead_letters = deletions(&json!({"retention_policies": none}), |cluster| {
+        unused(cluster);
+        set_property(cluster, "hulse.dead-letters", "true");
+    });
+    assert_eq!(dead_letters, [""; 0]);
+}
+
+#[test]
+fn a_check_reports_no_deletion_of_a_topic_whose_compacted_view_has_keys() {
+    let mut cluster = Cluster::of(RELEASES[1]);
+    let nodes = cluster.nodes();
+    let log = "/managed-ledgers/t/trimmed/persistent/compacted";
+    let subscriptions = nodes
+        .keys()
+        .filter(|path| path.starts_with(&format!("{log}/")));
+    for path in subscriptions.filter(|path| !path.ends_with("__compaction")) {
+        cluster.remove(path);
+    }
+    // Everything is compacted and trimmed.
+    cluster.edit(log, |list: &mut ManagedLedgerInfo| {
+        list.ledger_info.clear();
+        list.hulse_highest_ledger_id = Some(9_999);
+    });
+    let inactive = &mut cluster.settings.topics.inactive_topics;
+    (inactive.is_enabled, inactive.mode) = (true, InactiveTopicMode::SubscriptionsCaughtUp);
+    let found = cluster.run(Check).all(Deletion);
+    let is_whole_topic = |text: &String| text.contains("/compacted: the topic with");
+    assert!(!found.iter().any(is_whole_topic), "{found:?}");
+}
+
+#[test]
+fn dead_letters_without_a_subscription_get_one_for_their_time_on_pulsar() {
+    let subscription = format!("{PLAIN}/hulse-kept-dead-letters");
+    let mut cluster = Cluster::of(RELEASES[0]);
+    unsubscribe(&mut cluster);
+    set_property(&mut cluster, "hulse.dead-letters", "true");
+    cluster.run(Run);
+    cluster.start_broker();
+    let warnings = cluster.run(HandBack).all(Warning);
+    let is_about_it = |text: &String| text.starts_with(TOPIC) && text.contains("dead letters");
+    assert!(warnings.iter().any(is_about_it), "{warnings:?}");
+    let first = cluster.message::<ManagedLedgerInfo>(PLAIN).ledger_info[0].ledger_id;
+    let cursor: ManagedCursorInfo = cluster.message(&subscription);
+    let position = (cursor.mark_delete_ledger_id, cursor.mark_delete_entry_id);
+    assert_eq!(position, (first, Some(-1)));
+    cluster.run(Run);
+    assert!(!cluster.nodes().contains_key(&subscription));
+}
+
+/// Pulsar 3.0 ignores bitmaps, and so does 4.0 with `managedLedgerPersistIndividualAckAsLongArray=false`.
+#[test]
+fn many_acks_are_handed_back_as_ranges() {
+    let mut cluster = Cluster::of(RELEASES[0]);
+    cluster.run(Run);
+    cluster.start_broker();
+    // A topic of 3,000 entries, of which every second one is acknowledged.
+    let first = &cluster.message::<ManagedLedgerInfo>(PLAIN).ledger_info[0];
+    let ledger = first.ledger_id();
+    cluster.grow_ledger(ledger, 3000);
+    cluster.edit(PLAIN, |list: &mut ManagedLedgerInfo| {
+        list.ledger_info[0].entries = Some(3000)
+    });
+    let mut acked = PositionSet::default();
+    (0..1500).for_each(|pair| acked.insert_one(Position::new(ledger, 2 * pair + 1)));
+    let cursor = Cursor::at(Position::new(ledger, -1)).with_acks(Position::EARLIEST, &acked, []);
+    let path = format!("{PLAIN}/cumulative");
+    cluster.edit(&path, |node: &mut ManagedCursorInfo| {
+        node.hulse_snapshot = Some(cursor.snapshot_bytes())
+    });
+    cluster.run(HandBack);
+    let stored_in = cluster
+        .message::<ManagedCursorInfo>(&path)
+        .cursors_ledger_id();
+    let state = PositionInfo::decode(cluster.entries[&stored_in][0].clone()).unwrap();
+    assert_eq!(state.individual_deleted_messages.len(), 1500);
 }

@@ -160,8 +160,8 @@ fn a_hold_overrides_what_deletes_even_without_topic_policies() {
     for are_enabled in [true, false] {
         let found = policies_of_topic(stored, "here", are_enabled).unwrap();
         assert_eq!(
-            (found.message_ttl, found.retention, found.inactive_topics),
-            (keep.message_ttl, keep.retention, keep.inactive_topics)
+            (found.is_held, found.retention, found.inactive_topics),
+            (true, keep.retention, keep.inactive_topics)
         );
         assert_eq!(found.offload.unwrap().deletion_lag_ms, Some(-1));
         assert_eq!(found.producers_max.is_some(), are_enabled);

@@ -191,3 +191,22 @@ fn persistence_policies_set_the_quorum_of_all_ledgers() {
         );
     }
 }
+
+#[test]
+fn a_held_topics_quota_blocks_producers_unless_the_hold_keeps_its_backlog_from_expiring() {
+    let quota = r#""backlog_quota_map":{"destination_storage":{"limitSize":1,"policy":"producer_exception"}}"#;
+    for ttl in [0, 5] {
+        let mut cluster = Cluster::new();
+        cluster.write(TOPIC_POLICIES_NODE, r#"{"held":true}"#);
+        let policies = format!(r#"{{{quota},"message_ttl_in_seconds":{ttl}}}"#);
+        cluster.write(NAMESPACE_NODE, &policies);
+        cluster.expire(A);
+        cluster.acquire(B);
+        cluster.producer(B);
+        cluster.consume(B);
+        cluster.publish(B, 0);
+        cluster.advance(B, 120_000);
+        let events = cluster.send(B, message(1, |_| {}));
+        assert_eq!(receipts(&events).is_empty(), ttl == 0, "{events:?}");
+    }
+}
