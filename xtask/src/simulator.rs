@@ -11,8 +11,8 @@ pub const PROGRAM: &str = "hulse-simulator";
 /// The simulator cuts the power this often in each seed.
 const CUTS_PER_SEED: u64 = 10;
 
-/// Pinned faults that the long search must find by itself. A fix removes its pin from here too.
-const PINS: [&str; 1] = ["RestoreLeavesFewerCopies"];
+/// A rare known violation that the long search must find by itself, which shows that it gets that far.
+const EXPECTED: &str = "LostWithBookies";
 
 /// Options of `cargo xtask sim`.
 #[derive(clap::Args)]
@@ -41,7 +41,6 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
 /// Runs a tier's seeds.
 pub fn search(workspace: &Workspace, long: bool, report: &mut Report) {
     if long {
-        let pins = PINS.join(",");
         let strict = [
             "run",
             "--seeds",
@@ -50,7 +49,7 @@ pub fn search(workspace: &Workspace, long: bool, report: &mut Report) {
             "--min-held",
             "90",
             "--expect",
-            &pins,
+            EXPECTED,
         ];
         step(workspace, &strict, report);
         // Few of those seeds discard messages.

@@ -434,26 +434,22 @@ impl Ledger {
         counts
     }
 
-    /// Open metadata for a ledger that only bookies have, with a full copy on each of them. It has the
+    /// Open metadata for a ledger that only bookies have, with a full copy on each of the `ensemble`. It has the
     /// digest and password of `other`, or Pulsar's defaults.
     pub(crate) fn sibling(
         other: Option<&Ledger>,
         held: &Held,
+        ensemble: Vec<String>,
         created: Fingerprint,
     ) -> Result<Ledger, Error> {
-        let copies = held.bookies.len() as u32;
+        let copies = ensemble.len() as u32;
         let quorum = Quorum {
             ensemble: copies,
             write: copies,
             ack: copies,
         };
-        let mut metadata = metadata::open_ledger(
-            quorum,
-            held.bookies.clone(),
-            DigestType::Crc32c,
-            b"",
-            Vec::new(),
-        );
+        let mut metadata =
+            metadata::open_ledger(quorum, ensemble, DigestType::Crc32c, b"", Vec::new());
         if let Some(other) = other {
             (metadata.digest_type, metadata.password) =
                 (other.metadata.digest_type, other.metadata.password.clone());

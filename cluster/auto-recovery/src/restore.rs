@@ -3,6 +3,7 @@
 //! The process that notices it writes the restore key, which suspends brokers, bookies, garbage collection
 //! and auto-recovery. An operator then has the losses surveyed (`survey`) and accepts them.
 
+mod copies;
 mod notes;
 mod search;
 mod survey;

@@ -208,7 +208,8 @@ impl ManagedLedger {
         Birth {
             log_created_ms: self.list.created_ms,
             list_version: self.version,
-            last_sealed: self.list.last_sealed_entry(),
+            // Bookies keep a trimmed ledger for a while, so a restore can still find it.
+            last_sealed: self.list.last_sealed_entry().max(self.list.last_removed),
         }
     }
 

@@ -2,7 +2,8 @@
 
 use super::references::{Kind, References};
 use bytes::Bytes;
-use hulse_auto_recovery::restore::Survey;
+use hulse_auto_recovery::ledger::StoredLedger;
+use hulse_auto_recovery::restore::{Notes, Survey};
 use hulse_auto_recovery::{Error, Store};
 use hulse_events::cursor_role::DEDUPLICATION_CURSOR;
 use hulse_events::transactions::{CURSOR_NAME as TRANSACTIONS_CURSOR, coordinator_of};
@@ -12,6 +13,7 @@ use hulse_metadata_store::Expect;
 use hulse_model::{Position, WallTime, paths};
 use hulse_schema_registry::formats::Locator;
 use hulse_transactions::Buffer;
+use serde_json::json;
 use std::collections::BTreeSet;
 
 /// The label of a schema's ledger is this and the schema's id.
@@ -134,8 +136,44 @@ pub fn is_coordinator(path: &str) -> bool {
     topic.is_some_and(|topic| coordinator_of(&topic).is_some())
 }
 
-/// Makes topics, cursors and schemas go on without what is lost.
+/// Makes topics, cursors and schemas go on without what is lost, and deletes the ledgers that they give up.
 pub async fn remove_lost(
+    [store, pulsar]: [&Store; 2],
+    survey: &Survey,
+    references: &References,
+) -> Result<(), Error> {
+    // A repetition would no longer find them in their keys.
+    let mut droppable = Notes::read(store, "droppable").await?;
+    let ledgers = droppable_ledgers(survey, references);
+    let notes = Vec::from_iter(ledgers.iter().map(|id| json!({"id": id})));
+    droppable.add(store, notes, false).await?;
+    remove_references(pulsar, survey, references).await?;
+    let remaining = References::read(pulsar).await?;
+    if remaining.has_unreadable() {
+        return Ok(());
+    }
+    for &id in droppable.ledgers().difference(&remaining.ledgers()) {
+        if let Some(stored) = StoredLedger::read(store, id).await? {
+            stored.delete(store).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The ledgers whose references [`remove_references`] may remove although they still exist.
+fn droppable_ledgers(survey: &Survey, references: &References) -> BTreeSet<i64> {
+    let mut ledgers = references.ledgers();
+    ledgers.retain(|ledger| survey.ends.contains_key(ledger));
+    for (path, of_cursor) in references.of_kind(Kind::Cursor) {
+        let (topic, name) = path.rsplit_once('/').unwrap_or_default();
+        if name == DEDUPLICATION_CURSOR || is_coordinator(path) || !references.has(topic) {
+            ledgers.extend(of_cursor);
+        }
+    }
+    ledgers
+}
+
+async fn remove_references(
     pulsar: &Store,
     survey: &Survey,
     references: &References,

@@ -1,5 +1,6 @@
 //! The ledgers that topics, subscriptions and schemas refer to.
 
+use crate::reconcile::is_coordinator;
 use bytes::Bytes;
 use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
 use hulse_auto_recovery::{Error, Store};
@@ -31,11 +32,14 @@ pub struct Reference {
     created_ms: u64,
     latest: [Option<i64>; 2],
     compacting: Option<i64>,
+    /// Those that it has deleted without a confirmed entry. Bookies may still have unconfirmed ones.
+    empty: Vec<i64>,
 }
 
 impl Reference {
     fn parse(kind: Kind, path: &str, value: &Bytes) -> Option<Reference> {
         let (mut created_ms, mut latest, mut compacting) = (0, [None; 2], None);
+        let mut empty = Vec::new();
         let (required, mut all) = match kind {
             Kind::Topic => {
                 let list = LedgerList::decode(value).ok()?;
@@ -44,6 +48,7 @@ impl Reference {
                     [list.highest_ledger(), list.compacted_ledger()],
                 );
                 compacting = list.compacting_ledger();
+                empty.clone_from(&list.empty_ledgers);
                 (list.required_ledgers(), list.all_ledgers())
             }
             Kind::Cursor => match CursorNode::decode(value).ok()? {
@@ -67,14 +72,24 @@ impl Reference {
             created_ms,
             latest,
             compacting,
+            empty,
         })
+    }
+
+    /// Whether a ledger whose label has this creation time belongs to this topic.
+    fn is_log_of(&self, created_ms: u64, is_current: bool) -> bool {
+        // A topic gets its creation time when it is first loaded. A takeover creates a coordinator's topic
+        // anew, and the commits in the new one decide entries of topics that are still the same.
+        let may_differ = self.created_ms == 0 || is_coordinator(&self.path);
+        self.created_ms == created_ms || may_differ && is_current
     }
 
     /// Whether a ledger can follow the topic's latest one of entries, and its compacted one.
     fn is_followed_by(&self, ledger: i64) -> [bool; 2] {
         // The topic may be about to delete one whose entries were never confirmed. But a compaction
         // that was running may have ended, and its input may have been trimmed.
-        let is_new = !self.all.contains(&ledger) || self.compacting == Some(ledger);
+        let is_known = self.all.contains(&ledger) || self.empty.contains(&ledger);
+        let is_new = !is_known || self.compacting == Some(ledger);
         self.latest.map(|latest| Some(ledger) > latest && is_new)
     }
 
@@ -146,6 +161,11 @@ impl References {
         !self.has_unreadable && self.journal.is_none()
     }
 
+    /// Whether the key of a topic or cursor could not be decoded, and may refer to any ledger.
+    pub fn has_unreadable(&self) -> bool {
+        self.has_unreadable
+    }
+
     /// The topic that has created a ledger with this label.
     pub fn topic_of(&self, pulsar: &Store, label: &Label) -> Option<&Reference> {
         let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
@@ -195,11 +215,10 @@ impl References {
             return None;
         }
         let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
-        // A topic gets its creation time when it is first loaded.
-        let is_same = |it: &&Reference| {
-            it.created_ms == label.birth.log_created_ms || it.created_ms == 0 && is_current
-        };
-        let topic = self.get(&path).filter(is_same)?;
+        let topic = self.get(&path)?;
+        if !topic.is_log_of(label.birth.log_created_ms, is_current) {
+            return None;
+        }
         let [entries, compacted] = topic.is_followed_by(ledger);
         match &label.contents {
             Contents::Entries => entries.then_some(path),
@@ -219,6 +238,15 @@ impl References {
                 is_later.then_some(path)
             }
         }
+    }
+
+    /// Whether a ledger is later than all with entries that the log of this persistence name has listed.
+    pub fn is_newer_than_log(&self, pulsar: &Store, log: &str, ledger: i64) -> bool {
+        let topic = self.get(&pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{log}")));
+        topic.is_some_and(|topic| {
+            let [latest_of_entries, _] = topic.latest;
+            Some(ledger) > latest_of_entries
+        })
     }
 
     /// Whether the backup has the topic or cursor that a label names, and that had given the ledger up.

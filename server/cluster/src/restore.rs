@@ -13,6 +13,10 @@ use serde_json::{Value, json};
 const SILENT_BOOKIES: &str = "Start them. If they are lost, or were decommissioned after the backup, \
                               name them with --lost, or use --force";
 
+const UNNAMED_LOSSES: &str = "MORE MAY BE LOST: a ledger that only the silent bookies have is known only if the \
+                              next ledger of its topic is left. So any topic may lack its latest messages, and more \
+                              before a ledger that is listed as missing";
+
 /// How to accept a restore.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
@@ -92,6 +96,13 @@ pub async fn run(
         );
         it.entries > Some(0)
     });
+    for hole in plan.holes(&survey) {
+        // Its successor knows better how many entries it had.
+        survey
+            .lost
+            .retain(|lost| lost.ledger != hole.ledger || lost.loss != Loss::Shortened);
+        survey.lost.push(hole);
+    }
     // BookKeeper's metadata may be in another store, which was not restored or from a later backup.
     let mut missing = references.missing(stores, &listed).await?;
     // An open ledger that was deleted looks empty. Any other is so only briefly.
@@ -150,7 +161,7 @@ pub async fn run(
         plan.apply(stores, &survey, hulse_model::WallTime(marks::now_ms()))
             .await?;
         new_topics::record_lost_names(pulsar, &references, &survey).await?;
-        reconcile::remove_lost(pulsar, &survey, &references).await?;
+        reconcile::remove_lost(stores, &survey, &references).await?;
         next_ledger = Some(restore::accept(store, &survey).await?);
     }
 
@@ -168,6 +179,9 @@ pub async fn run(
     }
     lines.push(format!("affected ledgers: {}", lost.len()));
     lines.extend(lost.iter().map(line));
+    if survey.may_lack_newer {
+        lines.push(UNNAMED_LOSSES.to_owned());
+    }
     let unlisted = survey.unlisted_bookies.iter();
     lines.extend(unlisted.map(|bookie| format!("{bookie} cannot list its newer ledgers")));
     lines.extend((survey.failures.iter()).map(|reason| format!("not examined: {reason}")));
@@ -197,6 +211,7 @@ pub async fn run(
         "evidence": evidence,
         "ledgers": lost,
         "kept": kept,
+        "mayLackNewerLedgers": survey.may_lack_newer,
         "unlistedBookies": survey.unlisted_bookies,
         "failedBookies": survey.failures,
         "nextLedgerId": next_ledger,
@@ -243,6 +258,10 @@ fn describe(lost: &Lost) -> (&'static str, String) {
         Loss::Shortened => (
             "shortened",
             "lost from its end, which moves before the first entry that no bookie has",
+        ),
+        Loss::Missing => (
+            "missing",
+            "missing: only silent bookies can have it, unless it was deleted or offloaded after the backup",
         ),
         Loss::EndUnknown => (
             "endUnknown",

@@ -1,10 +1,10 @@
 //! Brings the topics of a backup up to date with the ledgers that they have written since, which
 //! [name them](Label). What is left is much like the state after a crash.
 
-use crate::reconcile::update;
+use crate::reconcile::{is_coordinator, update};
 use crate::references::References;
 use hulse_auto_recovery::ledger::StoredLedger;
-use hulse_auto_recovery::restore::Survey;
+use hulse_auto_recovery::restore::{Loss, Lost, Survey};
 use hulse_auto_recovery::{Error, Store};
 use hulse_events::cursor_role::{CursorRole, OnRestore};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
@@ -22,12 +22,15 @@ pub struct Plan {
     ledgers: BTreeMap<(String, Contents), Vec<i64>>,
     /// The entry counts that later ledgers report.
     sealed: BTreeMap<i64, i64>,
+    /// The persistence names of the logs of those that are newer than the backup.
+    newer_sealed: BTreeMap<i64, String>,
     /// The ledgers that later ones report as empty, with their key. What bookies have of them was never
     /// confirmed.
     empty: BTreeSet<(String, i64)>,
     /// Ledgers that a kept one replaces, so that nothing is lost with them.
     replaced: BTreeSet<i64>,
-    /// When each log was created, by its persistence name. Of several with one name, the first.
+    /// When each log was created, by its persistence name. Of several with one name, the first; of a
+    /// coordinator's, the one with the latest ledger.
     created_ms: BTreeMap<String, u64>,
 }
 
@@ -60,9 +63,11 @@ impl Plan {
                 target(pulsar, references, (ledger, &salvage.label), true)?,
             ))
         }));
-        for (.., (_, label)) in &targets {
-            let first = plan.created_ms.entry(label.log.clone()).or_insert(u64::MAX);
-            *first = label.birth.log_created_ms.min(*first);
+        for (.., (path, label)) in &targets {
+            let chosen = plan.created_ms.entry(label.log.clone()).or_insert(u64::MAX);
+            if label.birth.log_created_ms < *chosen || is_coordinator(path) {
+                *chosen = label.birth.log_created_ms;
+            }
         }
         for (ledger, salvage, (path, label)) in targets {
             let Label {
@@ -76,6 +81,11 @@ impl Plan {
             }
             plan.sealed
                 .extend(birth.last_sealed.map(|last| (last.ledger, last.entry + 1)));
+            if let Some(last) = birth.last_sealed
+                && references.is_newer_than_log(pulsar, &log, last.ledger)
+            {
+                plan.newer_sealed.insert(last.ledger, log);
+            }
             plan.empty
                 .extend(empty_ledgers.iter().map(|id| (path.clone(), *id)));
             if contents != Contents::Compacted
@@ -105,6 +115,30 @@ impl Plan {
 
     pub fn kept(&self) -> impl Iterator<Item = i64> {
         self.ledgers.values().flatten().copied()
+    }
+
+    /// The newer ledgers of which the bookies have fewer entries than a later ledger reports.
+    pub fn holes(&self, survey: &Survey) -> Vec<Lost> {
+        let mut holes = Vec::new();
+        for (&ledger, log) in &self.newer_sealed {
+            let salvage = survey.salvage.get(&ledger);
+            let lost = self.sealed[&ledger] - salvage.map_or(0, |salvage| salvage.end.entries);
+            let loss = match salvage {
+                Some(_) => Loss::Shortened,
+                // Every other bookie has collected it, so it was deleted.
+                None if !survey.may_lack_newer => continue,
+                None => Loss::Missing,
+            };
+            if lost > 0 {
+                holes.push(Lost {
+                    ledger,
+                    label: format!("managed-ledger {log}"),
+                    loss,
+                    entries: Some(lost),
+                });
+            }
+        }
+        holes
     }
 
     pub fn replaces(&self, ledger: i64) -> bool {

@@ -318,6 +318,12 @@ impl Model {
             let known = self.during_restore(log);
             self.find_stored("stored out of order", id, text, known);
         }
+        // The end of a ledger that was open in the backup can have an entry that was never confirmed. The
+        // acceptance removes it again, so no order depends on it.
+        if self.during_restore(log).is_some() && self.positions_of(id, log).any(|at| at > place.0) {
+            self.logs.entry(log).or_default().copies.remove(&place);
+            return;
+        }
         self.messages[id].places.push((log, place));
     }
 

@@ -95,7 +95,7 @@ struct Options {
 fn parse_known_name(text: &str) -> Result<String, String> {
     let capitalize = |word: &str| match word.split_at_checked(1) {
         Some((first, rest)) => Ok(first.to_uppercase() + rest),
-        None => Err("expected a name such as SlowPull".to_owned()),
+        None => Err("expected a name such as OrphanLedger".to_owned()),
     };
     text.split('-').map(capitalize).collect()
 }

@@ -56,11 +56,6 @@ pub const RACK_WAS_DOWN: Known = Known::exception(
     "While no bookie of a further rack is usable, copies share a rack. They move afterwards.",
 );
 
-pub const RESTORE_LEAKS_LEDGER: Known = Known::pin(
-    "RestoreLeaksLedger",
-    "`accept-restore` drops a cursor or a damaged ledger's reference, and does not delete the ledgers.",
-);
-
 pub const RESTORE_LEAKS_OBJECT: Known = Known::pin(
     "RestoreLeaksObject",
     "A restored topic finds its newer offloaded copies when it is opened. If it is deleted first, they stay in the bucket.",
@@ -69,16 +64,6 @@ pub const RESTORE_LEAKS_OBJECT: Known = Known::pin(
 pub const SCHEMA_DELETION_LEAKS: Known = Known::pin(
     "SchemaDeletionLeaks",
     "A schema's ledgers are unlisted before they are deleted, so an interruption leaves them.",
-);
-
-pub const RESTORE_LEAVES_FEWER_COPIES: Known = Known::pin(
-    "RestoreLeavesFewerCopies",
-    "`accept-restore` takes the bookies on which it finds a newer ledger for its quorum, so the missing copies are never made.",
-);
-
-pub const HAND_BACK_READS_PAST_HOLE: Known = Known::pin(
-    "HandBackReadsPastHole",
-    "A hand-back's dry run bisects for the end of an open, striped ledger, and refuses at a hole among its unconfirmed entries.",
 );
 
 pub const RESTORED_REBUILD_MARK: Known = Known::pin(

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde_json::json;
 
 use super::Notes;
+use super::copies::Quorums;
 use super::search::{Gap, Search};
 use crate::bookies::Bookies;
 use crate::copy::Copier;
@@ -28,6 +29,8 @@ pub enum Loss {
     Shortened,
     /// It was open, and the bookies that could tell where it ended are restored, rebuilt or down.
     EndUnknown,
+    /// A later ledger names it, but it is neither in the backup nor on a bookie that answers.
+    Missing,
     /// It cannot be closed, for this reason. Its topic tries that again.
     StillOpen(String),
 }
@@ -80,6 +83,8 @@ pub struct Survey {
     pub failures: Vec<String>,
     /// The bookies that cannot list their ledgers, whose newer ones are therefore not reported.
     pub unlisted_bookies: Vec<String>,
+    /// Bookies that do not answer may be the only ones with some newer entries.
+    pub may_lack_newer: bool,
     pub(super) highest_ledger: i64,
     /// The ledgers whose bookies lack entries that others have, with those bookies.
     pub(super) incomplete: Vec<(i64, Vec<String>)>,
@@ -197,6 +202,7 @@ pub async fn survey(
     let (mut newest_intact, mut template) = (-1, None);
     let mut notes = Notes::read(store, "open").await?;
     let were_open = notes.ledgers();
+    let mut quorums = Quorums::read(store).await?;
     let is_all_known = inventory.unlisted.is_empty() && (is_final || inventory.silent.is_empty());
     for batch in listed.chunks(BATCH_LEDGERS) {
         let (mut open, mut reused, mut unmoved) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
@@ -217,6 +223,11 @@ pub async fn survey(
             let Ok(ledger) = stored.decode() else {
                 continue;
             };
+            // An earlier restore may have given one a full copy on each bookie of a larger ensemble.
+            let quorum = ledger.quorum();
+            if quorum.ack < quorum.ensemble || !ledger.is_closed() {
+                quorums.add(&stored.label(), quorum);
+            }
             let ledger = template.insert(ledger);
             if ledger.is_closed() && !were_open.contains(&id) {
                 continue;
@@ -284,7 +295,10 @@ pub async fn survey(
         {
             let ledger = match StoredLedger::read(store, held.id).await? {
                 Some(stored) => stored.decode()?,
-                None => Ledger::sibling(template.as_ref(), &held, created)?,
+                None => {
+                    let ensemble = quorums.ensemble_for(&held, bookies);
+                    Ledger::sibling(template.as_ref(), &held, ensemble, created)?
+                }
             };
             if !is_dry_run && !is_listed {
                 search.fence(&ledger).await;
@@ -299,6 +313,7 @@ pub async fn survey(
     survey.lost.sort_by_key(|it| it.ledger);
     let highest = inventory.ids().next_back().max(listed.last().copied());
     Ok(Survey {
+        may_lack_newer: inventory.silent.len() >= quorums.lowest_ack_quorum(),
         highest_ledger: highest.unwrap_or(0),
         failures: inventory.failures.clone(),
         unlisted_bookies: inventory.unlisted.clone(),

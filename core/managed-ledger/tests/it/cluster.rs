@@ -306,3 +306,19 @@ fn a_ledger_names_the_empty_ones_before_it() {
     assert!(!named.is_empty() && named.iter().all(|id| empty.contains(id)));
     assert_eq!((named.len(), earlier), (2, None));
 }
+
+/// A restore would otherwise take its unconfirmed entries for stored, and drop them when they are resent.
+#[test]
+fn a_ledger_says_where_the_one_before_it_ends_although_that_is_trimmed() {
+    let mut fixture = Fixture::new(1, clustered());
+    let owner = open(&mut fixture);
+    let trimmed = append(&mut fixture, owner).unwrap();
+    fixture.crash(owner);
+    let owner = open(&mut fixture);
+    trim_all(&mut fixture, owner);
+    assert!(fixture.storage.deleted.contains(&trimmed.ledger));
+    let stored = append(&mut fixture, owner).unwrap();
+    let birth = &fixture.storage.ledgers[&stored.ledger].birth;
+    let label = Label::parse(&format!("managed-ledger t/n/persistent/t, birth {birth}")).unwrap();
+    assert_eq!(label.birth.last_sealed, Some(trimmed));
+}

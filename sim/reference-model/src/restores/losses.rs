@@ -11,12 +11,7 @@ const NEWER_LOST_ON_APACHE: Known = Known::exception(
 
 const LOST_WITH_BOOKIES: Known = Known::exception(
     "LostWithBookies",
-    "Entries whose ack quorum of bookies is lost are gone. `accept-restore` names their ledger.",
-);
-
-const LOSS_NOT_REPORTED: Known = Known::pin(
-    "LossNotReported",
-    "`accept-restore --lost` does not name a newer ledger whose entries only the lost bookies had.",
+    "Entries whose ack quorum of bookies is lost are gone. `accept-restore` names their ledger, or says that it cannot know of those without a successor.",
 );
 
 /// What a restore may have lost. It must keep everything else.
@@ -71,16 +66,15 @@ pub enum LossCause {
     Unlabelled,
     /// An ack quorum of its bookies is lost, and the report names it.
     Reported,
-    /// An ack quorum of its bookies is lost, and the report does not name it.
-    Unreported,
+    /// An ack quorum of its bookies is lost, and the backup does not say which they were.
+    Newer,
 }
 
 impl LossCause {
     pub(super) fn known(self) -> Known {
         match self {
             LossCause::Unlabelled => NEWER_LOST_ON_APACHE,
-            LossCause::Reported => LOST_WITH_BOOKIES,
-            LossCause::Unreported => LOSS_NOT_REPORTED,
+            LossCause::Reported | LossCause::Newer => LOST_WITH_BOOKIES,
         }
     }
 }

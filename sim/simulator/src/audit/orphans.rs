@@ -48,7 +48,7 @@ fn explain_in_cluster(
         }
     };
     if listing.is_some() && last_step.process == Process::current() {
-        return Ok(exceptions::RESTORE_LEAKS_LEDGER);
+        return Err(format!("`accept-restore` dropped from {}", last_step.path));
     }
     let is_next_step =
         |write: &&Write| write.lists(ledger.id) || write.deleted_ledger() == Some(ledger.id);

@@ -110,7 +110,7 @@ impl Audit<'_> {
                 _ => Chooser::Repair,
             };
             if write.is_creation {
-                self.check_quorum(&ledger, chooser);
+                self.check_quorum(&ledger);
             }
             for ensemble in ledger.ensembles() {
                 if ensembles.iter().any(|earlier| earlier == ensemble) {
@@ -127,15 +127,13 @@ impl Audit<'_> {
         }
     }
 
-    fn check_quorum(&self, ledger: &Ledger, chooser: Chooser) {
+    fn check_quorum(&self, ledger: &Ledger) {
         let (found, configured) = (ledger.quorum(), quorum(self.plan));
         if found.write >= configured.write && found.ack >= configured.ack {
             return;
         }
-        let known =
-            (chooser == Chooser::Restore).then_some(exceptions::RESTORE_LEAVES_FEWER_COPIES);
         let text = format!("{ledger} has {found:?}, not {configured:?}");
-        outcome::violated("too few copies", text, known);
+        outcome::violated("too few copies", text, None);
     }
 
     /// `earlier` are the ensembles that the ledger has had before.

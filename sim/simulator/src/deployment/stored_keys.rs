@@ -37,10 +37,6 @@ impl Ledger {
         metadata::quorum(&self.metadata)
     }
 
-    pub fn is_closed(&self) -> bool {
-        metadata::sealed_end(&self.metadata).is_some()
-    }
-
     /// The bookies of each fragment.
     pub fn ensembles(&self) -> Vec<&[String]> {
         let fragments = self.metadata.segment.iter();

@@ -11,8 +11,6 @@ use hulse_reference_model::{
     Known, Log, Policy, Scope, Subscription, SubscriptionKind, TOPICS, topic_name,
 };
 use serde_json::{Value, json};
-use std::time::Duration;
-use tokio::time::sleep;
 
 /// The namespace of the model's topics.
 pub const NAMESPACE: &str = "sim/ns";
@@ -331,7 +329,6 @@ async fn create_subscription(
     let response = match subscription.kind {
         SubscriptionKind::Reader => return Ok(()),
         SubscriptionKind::Table => {
-            // The answer comes before the subscription is stored.
             call(
                 world,
                 log.site,
@@ -340,7 +337,6 @@ async fn create_subscription(
             )
             .await
             .accept(&[409])?;
-            sleep(Duration::from_millis(30)).await;
             let stats = admin::get(world, log.site, &format!("{path}/internalStats")).await?;
             return stats["cursors"]
                 .get(&subscription.name)

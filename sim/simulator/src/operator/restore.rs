@@ -125,7 +125,7 @@ impl Backup {
             check_report(&preview, &report);
         }
         if !report.is_null() {
-            losses::add_report(&mut losses, &report);
+            losses::add_report(&mut losses, &report, site);
         }
         world.model(|model| model.see_restore_losses(change, losses.clone()));
         server.see_acceptance();

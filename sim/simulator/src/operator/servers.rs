@@ -122,8 +122,8 @@ pub(super) fn begin_damage<'a>(world: &World, site: &'a Site) -> Option<MutexGua
     Some(victims)
 }
 
-/// Whether a restore has left ledgers with one copy: until their repair, or for good
-/// ([`exceptions::RESTORE_LEAVES_FEWER_COPIES`]). Nothing is promised if that copy is destroyed.
+/// Whether a restore has left ledgers that may have one copy until their repair. Nothing is promised if
+/// that copy is destroyed.
 fn has_single_copies(world: &World, site: &Site) -> bool {
     if !world.model(|model| model.was_restored(site.number)) {
         return false;
@@ -131,7 +131,7 @@ fn has_single_copies(world: &World, site: &Site) -> bool {
     let keys = site.metadata_keys();
     stored_keys::ledgers(&keys).any(|ledger| {
         let mark = mark_path(ROOT, ledger.id);
-        ledger.quorum().write == 1 || keys.iter().any(|(path, _)| *path == mark)
+        keys.iter().any(|(path, _)| *path == mark)
     })
 }
 

@@ -2,10 +2,10 @@
 //! are killed at random points, and then repeated or undone.
 
 use super::servers::end;
-use crate::deployment::{InterruptionKind, Role, Site, TakeoverProcess, stored_keys};
+use crate::deployment::{InterruptionKind, Role, Site, TakeoverProcess};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
-use crate::{audit, dice, exceptions, faults, outcome};
+use crate::{audit, dice, faults, outcome};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hulse_model::paths::cluster::BROKERS;
@@ -23,8 +23,9 @@ use tokio::time::{sleep, timeout};
 const STEP_SECONDS: u64 = 150;
 
 /// The refusals of a hand-back that only a running broker can clear.
-const INTENDED_REFUSALS: [&str; 6] = [
+const INTENDED_REFUSALS: [&str; 7] = [
     "a consumer has dropped messages unseen",
+    "a restore has brought back entries",
     "an abort has returned messages to a consumer",
     "it is open: let a broker run",
     "its deletion or expansion is unfinished",
@@ -250,16 +251,6 @@ async fn attempt(
         command == Command::HandBack && INTENDED_REFUSALS.iter().any(|text| it.contains(text))
     };
     let (intended, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(is_intended);
-    if command == Command::HandBack
-        && !others.is_empty()
-        && others
-            .iter()
-            .all(|problem| is_hole_in_open_ledger(site, problem))
-    {
-        let known = Some(exceptions::HAND_BACK_READS_PAST_HOLE);
-        outcome::violated("takeover command fails", others.join("; "), known);
-        return Ok(End::Refused);
-    }
     if !others.is_empty() {
         if !was_hindered(site, process, started_at..world.now()) {
             let text = format!("{command:?}: {}", others.join("; "));
@@ -270,17 +261,6 @@ async fn attempt(
     Ok(match intended.is_empty() {
         true => End::Done,
         false => End::Refused,
-    })
-}
-
-/// Whether a refusal is about an entry of an open, striped ledger that all its bookies deny.
-fn is_hole_in_open_ledger(site: &Site, problem: &str) -> bool {
-    stored_keys::ledgers(&site.metadata_keys()).any(|ledger| {
-        let quorum = ledger.quorum();
-        problem.contains(&format!("no bookie supplied entry {}:", ledger.id))
-            && problem.matches(": no such ").count() >= quorum.write as usize
-            && quorum.write < quorum.ensemble
-            && !ledger.is_closed()
     })
 }
 

@@ -10,7 +10,7 @@ use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_model::paths::topic_of_log;
 use hulse_reference_model::{LedgerContents, LossCause, LostLedger, RestoreLosses};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The cursor in which coordinators and topics keep their transactions.
 const TRANSACTIONS_CURSOR: &str = "transaction.subscription";
@@ -21,7 +21,9 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
     let by_id = |ledger: Ledger| (ledger.id, ledger);
     let restored = BTreeMap::from_iter(stored_keys::ledgers(&server.keys()).map(by_id));
     let mut losses = RestoreLosses::default();
-    let mut ledgers = BTreeMap::from_iter(stored_keys::ledgers(before).map(by_id));
+    // The backup also needs the ledgers that were deleted since.
+    let mut ledgers = BTreeMap::from_iter(stored_keys::ledgers(&server.keys()).map(by_id));
+    ledgers.extend(stored_keys::ledgers(before).map(by_id));
     server.history(|history| {
         let rollback = history
             .rollbacks()
@@ -50,7 +52,7 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
         } else if is_as_in_backup {
             LossCause::Reported
         } else {
-            LossCause::Unreported
+            LossCause::Newer
         };
         if let Some(contents) = contents(site, &ledger) {
             let id = id.cast_unsigned();
@@ -65,17 +67,28 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
     losses
 }
 
-/// Adds what `accept-restore` has reported. A ledger whose bookies the backup knows may be lost only
-/// if the report names it.
-pub fn add_report(losses: &mut RestoreLosses, report: &Value) {
+/// Adds what `accept-restore` has reported. A ledger may be lost only if the report names it, unless neither
+/// the backup nor a kept ledger says where it ends. The report must then warn of such losses.
+pub fn add_report(losses: &mut RestoreLosses, report: &Value, site: &Site) {
     losses.next_ledger = report["nextLedgerId"].as_u64();
-    losses.ledgers.retain_mut(|ledger| {
-        let mut affected = report["ledgers"].as_array().into_iter().flatten();
-        let is_named = affected.any(|named| named["id"] == ledger.id);
-        if is_named && ledger.cause == LossCause::Unreported {
+    let has = |list: &str, id: u64| {
+        let mut listed = report[list].as_array().into_iter().flatten();
+        listed.any(|ledger| ledger["id"] == id)
+    };
+    let keys = site.metadata_keys();
+    let kept = stored_keys::ledgers(&keys).filter(|ledger| has("kept", ledger.id as u64));
+    let sealed = kept.filter_map(|ledger| Label::parse(&ledger.label())?.birth.last_sealed);
+    let with_known_end = BTreeSet::from_iter(sealed.map(|last| last.ledger as u64));
+    losses.ledgers.retain_mut(|ledger| match ledger.cause {
+        LossCause::Unlabelled => true,
+        _ if has("ledgers", ledger.id) => {
             ledger.cause = LossCause::Reported;
+            true
         }
-        is_named || ledger.cause != LossCause::Reported
+        LossCause::Reported => false,
+        LossCause::Newer => {
+            report["mayLackNewerLedgers"] == true && !with_known_end.contains(&ledger.id)
+        }
     });
 }
 
