@@ -96,8 +96,12 @@ pub async fn mark_topics(
         let Some(list) = found.and_then(|(value, _)| LedgerList::decode(&value).ok()) else {
             continue;
         };
+        // A coordinator's topic has no entries, so it must not wait for an object store.
+        if is_coordinator(path) {
+            continue;
+        }
         let has_grown = extends(path) || list.ledgers.iter().any(|it| it.entries == 0);
-        if may_have_transactions && has_grown && !is_coordinator(path) {
+        if may_have_transactions && has_grown {
             let snapshot =
                 Buffer::first_record(list.last_sealed_entry().unwrap_or(Position::EARLIEST));
             let node = CursorNode::Inline {
