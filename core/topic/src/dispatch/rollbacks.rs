@@ -289,15 +289,15 @@ impl Rollbacks {
                 Some(failures) if stored::holder(cursor) != Some(consumer) => failures.stale_to,
                 _ => end,
             };
-            self.get_or_start(
-                consumer,
-                Sent {
-                    before_rewind,
-                    since_rewind: Place::FIRST,
-                },
-                damaged,
-                cursor,
-            );
+            let sent = Sent {
+                before_rewind,
+                since_rewind: Place::FIRST,
+            };
+            let own = self.get_or_start(consumer, sent, damaged, cursor);
+            // The application may have copies that followed its abort. Taken for those that follow the
+            // load, their acks would make it seem further than it is.
+            own.rollback
+                .on_possibly_sent(&Places::of(Place::FIRST..end));
         }
     }
 

@@ -174,6 +174,23 @@ fn an_earlier_cumulative_abort_does_not_hide_an_individual_one_after_a_load() {
 }
 
 #[test]
+fn an_ack_of_a_copy_from_between_an_abort_and_a_load_does_not_stand_for_a_later_copy() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 3);
+    cluster.connect(Exclusive);
+    cluster.process_to(sent[0], false);
+    cluster.nack_all();
+    cluster.admin_op(A, AdminOp::Unload);
+    cluster.connect(Exclusive);
+    cluster.advance(A, 1200);
+    // The application aborts the copy that it has kept, and then the one that followed the load.
+    cluster.process_to(sent[0], false);
+    cluster.process_to(sent[0], false);
+    assert_eq!(cluster.process_to(sent[1], true).0, CONFLICT);
+    assert_eq!(cluster.backlog_of("sub"), 3);
+}
+
+#[test]
 fn a_later_abort_of_an_earlier_message_does_not_hide_the_first_after_a_load() {
     let mut cluster = cluster();
     let sent = cluster.publish_many(A, 4);
