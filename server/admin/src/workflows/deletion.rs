@@ -57,7 +57,6 @@ impl LeasedTopic {
         force: bool,
     ) -> ApiResult<()> {
         let (broker, topic) = (&self.broker, &self.topic);
-        broker.check_not_foreign(topic.namespace()).await?;
         let kind = ResourceRequest::CheckKind {
             topic: topic.clone(),
             is_partitioned,

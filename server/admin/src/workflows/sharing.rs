@@ -40,15 +40,6 @@ impl BrokerFacade {
         })
     }
 
-    /// Fails if only other clusters serve the namespace. One that is missing has nothing to protect.
-    pub(crate) async fn check_not_foreign(&self, namespace: &NamespaceName) -> ApiResult<()> {
-        match self.sharing(namespace).await {
-            Ok(Sharing::Foreign(clusters)) => Err(belongs_to(namespace, &clusters)),
-            Err(error) if !error.is_not_found() => Err(error),
-            _ => Ok(()),
-        }
-    }
-
     async fn clusters_in(
         &self,
         namespace: &NamespaceName,

@@ -54,6 +54,13 @@ async fn create_with_partitions(cluster: &Cluster, namespace: &str, mut policies
     }
 }
 
+/// A deletion begins by marking the topic's key.
+async fn assert_orders_are_unchanged(cluster: &Cluster) {
+    let path = "/admin/partitioned-topics/shop/west/persistent/orders";
+    let stored = cluster.nodes[0].api.broker.metadata_value(path).await;
+    assert_eq!(stored.unwrap().unwrap(), r#"{"partitions":2}"#);
+}
+
 fn only_west() -> Value {
     json!({"replication_clusters": ["west"]})
 }
@@ -93,8 +100,7 @@ async fn deleting_another_clusters_topic_leaves_its_partitions_and_grants() {
         assert_eq!(node.send("DELETE", &path, "").await.status, 412, "{topic}");
     }
     assert_eq!(node.get(WEST).await, before);
-    let partitioned = node.get(&format!("{WEST_TOPICS}/partitioned")).await;
-    assert_eq!(partitioned, json!(["persistent://shop/west/orders"]));
+    assert_orders_are_unchanged(&cluster).await;
     cluster.stop().await;
 }
 
@@ -109,9 +115,7 @@ async fn only_a_clusters_own_partitioned_topics_are_deleted_as_inactive() {
             let path = format!("/admin/v2/persistent/shop/{own}/partitioned");
             eventually(async || node.get(&path).await == json!([])).await;
         }
-        let path = "/admin/partitioned-topics/shop/west/persistent/orders";
-        let stored = node.api.broker.metadata_value(path).await.unwrap();
-        assert_eq!(stored.unwrap(), r#"{"partitions":2}"#);
+        assert_orders_are_unchanged(&cluster).await;
         cluster.stop().await;
     }
 }
