@@ -1,6 +1,6 @@
 //! Topic tests: scripted inputs and expected effects for each rule, plus randomized model tests.
 
-mod fixture;
+pub(crate) mod fixture;
 mod log;
 mod migration;
 mod model;

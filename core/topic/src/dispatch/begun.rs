@@ -111,9 +111,12 @@ impl Begun {
             let body = self.bodies.remove(&position)?;
             self.sent += 1;
             // Pulsar stores a resent chunk again, and so does a topic without its index. Some
-            // clients would drop the whole message for the copy.
-            let id = Chunk::of(&body).map(|chunk| chunk.id());
-            if id > self.last_sent_id || self.is_finished() {
+            // clients would drop the whole message for the copy. Of two last chunks, only the later is
+            // sent, because its position stands for the message.
+            let chunk = Chunk::of(&body);
+            let id = chunk.as_ref().map(Chunk::id);
+            let is_last = chunk.is_some_and(|chunk| chunk.is_last());
+            if id > self.last_sent_id && !is_last || self.is_finished() {
                 self.last_sent_id = id;
                 return Some(StoredEntry { position, body });
             }
@@ -161,3 +164,6 @@ impl Begun {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
