@@ -377,7 +377,9 @@ impl Consumer<'_> {
                 continue;
             }
             self.state.damage.on_intact_copy(&message);
-            if (self.world).model(|model| model.was_acked_in_transaction(self.number, id)) {
+            let was_returned =
+                (self.world).model(|model| model.was_acked_in_transaction(self.number, id));
+            if was_returned {
                 self.state.doubts.on_returned(place);
             }
             message.is_stale = self.awaits_rewind;
@@ -392,7 +394,8 @@ impl Consumer<'_> {
                 if self.state.acks.has_processed(place) {
                     self.world
                         .model(|model| model.process(self.session(), &[message.delivery]));
-                } else if !self.state.damage.protects(place) {
+                } else if was_returned || !self.state.damage.has_hit(place.0) {
+                    // The broker protects a message that was dropped because of its damage alone.
                     self.world
                         .model(|model| model.see_dropped(self.session(), id, DUPLICATE_FILTER));
                 }

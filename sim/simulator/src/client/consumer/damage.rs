@@ -27,8 +27,6 @@ struct Damaged {
     has_returned: bool,
     /// The application has acknowledged that copy.
     is_processed: bool,
-    /// It has done so in a transaction. The broker then treats it like any other, should that abort.
-    was_in_transaction: bool,
 }
 
 #[derive(Default)]
@@ -48,7 +46,6 @@ impl Damage {
             was_interrupted: false,
             has_returned: false,
             is_processed: false,
-            was_in_transaction: false,
         };
         self.messages
             .insert(damaged.message.delivery.place, damaged);
@@ -61,12 +58,6 @@ impl Damage {
     pub fn has_hit(&self, position: Position) -> bool {
         let entry = (position, 0)..=(position, u32::MAX);
         self.messages.range(entry).next().is_some()
-    }
-
-    /// Whether the broker must keep this message from cumulative acks because of its damage.
-    pub fn protects(&self, place: Place) -> bool {
-        let damaged = self.messages.get(&place);
-        self.has_hit(place.0) && !damaged.is_some_and(|damaged| damaged.was_in_transaction)
     }
 
     pub fn on_report(&mut self, position: Position) {
@@ -120,7 +111,6 @@ impl Damage {
         for Received { delivery, .. } in &ack.messages {
             if let Some(damaged) = self.messages.get_mut(&delivery.place) {
                 damaged.is_processed |= !is_in_transaction;
-                damaged.was_in_transaction |= is_in_transaction;
             }
             let (position, _) = delivery.place;
             if position < end && self.has_hit(position) {
