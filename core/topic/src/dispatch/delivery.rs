@@ -385,8 +385,10 @@ impl Dispatcher {
                 Source::New => previous,
                 Source::Replayed => self.sent_in_order_to,
             };
-            self.rollback_at(consumer, sent_to, view)
+            let stale_to = self
+                .rollback_at(consumer, sent_to, view)
                 .keep_past(position);
+            stored::Failures::expect(consumer, stale_to, self.cursor.get_mut());
         }
         if let Some(own) = self.rollbacks.get_mut(consumer) {
             if is_batch {

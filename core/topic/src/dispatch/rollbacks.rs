@@ -159,9 +159,10 @@ impl ConsumerRollback {
         self.split_batches.remove(&position)
     }
 
-    /// Keeps following the consumer until this entry is acknowledged.
-    pub fn keep_past(&mut self, position: Position) {
+    /// Keeps following the consumer until this entry is acknowledged. Returns the end of what it may have got.
+    pub fn keep_past(&mut self, position: Position) -> Place {
         self.stale_to = self.stale_to.max(Place::after(position));
+        self.stale_to
     }
 
     pub fn on_batch(&mut self) {

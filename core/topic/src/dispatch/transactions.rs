@@ -323,6 +323,7 @@ impl Dispatcher {
         if messages.is_empty() {
             return;
         }
+        self.restore_rollbacks(view);
         let active = self.active_identity();
         let holder = stored::individual_holder(self.cursor());
         for consumer in holder.into_iter().chain(active) {

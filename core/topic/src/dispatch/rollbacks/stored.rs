@@ -11,6 +11,8 @@
 //! hulse.rollback.CONSUMER.returned-{ledger,entry}   the highest entry whose individual ack an abort has undone
 //! hulse.rollback.CONSUMER.stale-{ledger,entry}      the end of what it may have got before the latest of these
 //! ```
+//!
+//! A consumer that was sent past the messages that another's transaction holds has only the last.
 
 use crate::dispatch::consumer::Identity;
 use crate::dispatch::places::Place;
@@ -117,6 +119,12 @@ impl Failures {
         let name = format!("{prefix}returned-");
         let highest = position(&name, cursor).max(Some(returned));
         set_position(&name, highest, cursor);
+        set_position(&format!("{prefix}stale-"), Some(stale_to.position), cursor);
+    }
+
+    /// Has a load follow a consumer that was sent past held messages, although no ack has failed yet.
+    pub fn expect(consumer: Identity, stale_to: Place, cursor: &mut Cursor) {
+        let prefix = prefix_of(consumer);
         set_position(&format!("{prefix}stale-"), Some(stale_to.position), cursor);
     }
 

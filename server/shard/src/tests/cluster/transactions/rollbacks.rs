@@ -333,25 +333,30 @@ fn a_damaged_message_is_not_certain() {
 /// It has never got the held message, and is not the active consumer when that is returned.
 #[test]
 fn a_consumer_that_was_sent_past_anothers_held_message_does_not_take_it() {
-    let mut cluster = cluster();
-    let sent = cluster.publish_many(A, 3);
-    cluster.connect(Exclusive);
-    let id = cluster.open();
-    cluster.ack_with(id, Individual, &[(sent[0], None)], BatchSize::AtMost(0));
-    cluster.send(A, close(false));
-    let other =
-        || TopicCommand::AddConsumer(Box::new(AddConsumer::with_defaults(3, "sub", Exclusive)));
-    cluster.send(A, other());
-    assert_eq!(positions(&cluster.send(A, flow(3))), sent[1..]);
-    cluster.send(A, TopicCommand::SessionClosed);
-    cluster.end(id, false);
-    cluster.send(A, other());
-    let mut ack = ack_up_to(sent[2]);
-    if let TopicCommand::Ack { consumer_id, .. } = &mut ack {
-        *consumer_id = 3;
+    for is_loaded_again in [false, true] {
+        let mut cluster = cluster();
+        let sent = cluster.publish_many(A, 3);
+        cluster.connect(Exclusive);
+        let id = cluster.open();
+        cluster.ack_with(id, Individual, &[(sent[0], None)], BatchSize::AtMost(0));
+        cluster.send(A, close(false));
+        let other =
+            || TopicCommand::AddConsumer(Box::new(AddConsumer::with_defaults(3, "sub", Exclusive)));
+        cluster.send(A, other());
+        assert_eq!(positions(&cluster.send(A, flow(3))), sent[1..]);
+        cluster.send(A, TopicCommand::SessionClosed);
+        if is_loaded_again {
+            cluster.admin_op(A, AdminOp::Unload);
+        }
+        cluster.end(id, false);
+        cluster.send(A, other());
+        let mut ack = ack_up_to(sent[2]);
+        if let TopicCommand::Ack { consumer_id, .. } = &mut ack {
+            *consumer_id = 3;
+        }
+        cluster.send(A, ack);
+        assert_eq!(cluster.backlog_of("sub"), 1, "{is_loaded_again}");
     }
-    cluster.send(A, ack);
-    assert_eq!(cluster.backlog_of("sub"), 1);
 }
 
 /// Without batch index acks, a library names the entry before the batch that it is in.
