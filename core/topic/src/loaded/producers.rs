@@ -21,7 +21,7 @@ impl LoadedTopic {
     pub(super) fn admit_producer(
         &mut self,
         session: SessionId,
-        add: Box<AddProducer>,
+        mut add: Box<AddProducer>,
         live_session: Option<SessionId>,
         ctx: &mut Context<'_>,
     ) {
@@ -72,6 +72,8 @@ impl LoadedTopic {
                 .deduplication_mut()
                 .store_reconnect(name, &add, ctx)
         {
+            // With another generated name, the next attempt would wait for another snapshot.
+            add.name = Some(name.to_string());
             admission = ProducerAdmission::Wait(WaitsFor::Deduplication);
         }
         match admission {

@@ -280,3 +280,18 @@ fn the_ids_of_other_libraries_never_step_back() {
         [true, true, false]
     );
 }
+
+#[test]
+fn an_unnamed_producer_whose_first_attempt_has_failed_is_admitted() {
+    let mut fixture = Fixture::with(|settings| settings.deduplication.is_enabled = true);
+    let add = AddProducer {
+        name: None,
+        user_provided_name: false,
+        epoch: 1,
+        client_version: CPP.to_owned(),
+        ..add_producer(1)
+    };
+    fixture.send(1, TopicCommand::AddProducer(Box::new(add)));
+    let is_ready = |event: &SessionEvent| matches!(event, SessionEvent::ProducerReady { .. });
+    assert!(fixture.take_events_for(1).iter().any(is_ready));
+}
