@@ -272,27 +272,7 @@ fn maintain(
     let call =
         |method, route: &str, body: &str| servers.call(method, &format!("{path}/{route}"), body);
     match topic.kind {
-        Kind::Plain => {
-            let last = topic
-                .messages
-                .last()
-                .and_then(|it| it.id.as_ref())
-                .context("no message")?;
-            let [ledger, entry, _] = Vec::from_iter(last.split(':'))[..] else {
-                anyhow::bail!("{last}")
-            };
-            let path = format!("/admin/v2/{}/ledger/{ledger}/entry/{entry}", topic.path());
-            let headers =
-                hulse_admin_compare::http::call(&servers.web(), "GET", &path, "")?.headers;
-            let index = headers
-                .iter()
-                .find(|(name, _)| name == "x-pulsar-broker-entry-metadata-index");
-            ensure!(
-                index.is_some_and(|(_, it)| *it == (topic.messages.len() - 1).to_string()),
-                "the last index is {index:?}, after {} messages",
-                topic.messages.len()
-            );
-        }
+        Kind::Plain => check_indexes(servers, topic)?,
         Kind::Terminated(last) if last > round => {}
         Kind::Offloaded | Kind::Terminated(_) => {
             if topic.kind != Kind::Offloaded {
@@ -371,6 +351,53 @@ fn maintain(
             }
         }
         _ => {}
+    }
+    Ok(())
+}
+
+/// Checks that the index in the broker's entry metadata counts every message and marker, without a gap.
+fn check_indexes(servers: &Servers<'_>, topic: &Topic) -> Result<()> {
+    let mut last_numbers = BTreeMap::new();
+    for (number, message) in topic.messages.iter().enumerate() {
+        let id = message.id.as_deref().context("a message has no id")?;
+        let [ledger, entry, _] = Vec::from_iter(id.split(':'))[..] else {
+            anyhow::bail!("invalid message id {id}")
+        };
+        last_numbers.insert((ledger.parse::<i64>()?, entry.parse::<i64>()?), number);
+    }
+    let header = |ledger: i64, entry: i64, wanted: &str| -> Result<Option<String>> {
+        let path = format!("/admin/v2/{}/ledger/{ledger}/entry/{entry}", topic.path());
+        let headers = hulse_admin_compare::http::call(&servers.web(), "GET", &path, "")?.headers;
+        let found = headers.into_iter().find(|(name, _)| name == wanted);
+        Ok(found.map(|(_, value)| value))
+    };
+    let info = servers.call("GET", &format!("{}/internal-info", topic.path()), "")?;
+    let ledgers = info["ledgers"].as_array().context("no ledger list")?;
+    let mut markers = 0;
+    for (at, listed) in ledgers.iter().enumerate() {
+        let ledger = listed["ledgerId"].as_i64().context("no ledger id")?;
+        let follows_trimmed = at == 0 && last_numbers.range(..(ledger, 0)).next().is_some();
+        // The open ledger has no count.
+        let with_messages = last_numbers.range((ledger, 0)..(ledger + 1, 0)).count();
+        let entries = listed["entries"].as_i64().unwrap_or(with_messages as i64);
+        for entry in 0..entries {
+            let Some(number) = last_numbers.get(&(ledger, entry)) else {
+                let marker = header(ledger, entry, "x-pulsar-marker-type")?;
+                ensure!(marker.is_some(), "nobody sent {ledger}:{entry}");
+                markers += 1;
+                continue;
+            };
+            let index = header(ledger, entry, "x-pulsar-broker-entry-metadata-index")?;
+            // Hulse's broker ends with a marker if the topic has a transaction buffer, as each has in
+            // Pulsar 2.10 and 3.0 with segmented snapshots. Its ledger may be trimmed by now.
+            if follows_trimmed && entry == 0 && index == Some((number + 1).to_string()) {
+                markers = 1;
+            }
+            ensure!(
+                index == Some((number + markers).to_string()),
+                "{ledger}:{entry} has the index {index:?}, after message {number} and {markers} markers"
+            );
+        }
     }
     Ok(())
 }
