@@ -1,5 +1,6 @@
 //! A client pool whose connections the driver carries, and the requests that both directions make.
 
+use crate::schemas::SchemaDenials;
 use crate::{Context, LinkId, NetworkRequest};
 use hulse_events::replication::{EDGE_REMOTE, LINK_VERSION_SUFFIX};
 use hulse_pulsar_wire::client::{
@@ -25,6 +26,7 @@ pub(crate) struct Links {
     loss: Option<String>,
     /// Why the service URL is not connected.
     pub error: Option<String>,
+    pub schema_denials: SchemaDenials,
 }
 
 impl Links {
@@ -47,6 +49,7 @@ impl Links {
             address: String::new(),
             loss: None,
             error: None,
+            schema_denials: SchemaDenials::default(),
         }
     }
 

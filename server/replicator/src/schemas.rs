@@ -2,9 +2,46 @@
 
 use bytes::Bytes;
 use hulse_events::SchemaData;
-use hulse_model::TopicName;
+use hulse_model::{Domain, Instant, TopicName};
 use hulse_pulsar_wire::proto::{KeyValue, Schema};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a source must deny a version. A cluster takes less to notice that its metadata was restored.
+const DENIAL_TIME: Duration = Duration::from_secs(10);
+
+/// After this time from its first denial, a topic's denials are doubted again.
+const DENIAL_MEMORY: Duration = Duration::from_secs(300);
+
+/// Decides when a schema version counts as deleted, so that its messages are copied without one.
+///
+/// A broker that keeps running through a restore of its metadata denies the newer versions, and still delivers
+/// their messages for a moment. So a denial ends the attempt, and counts only if later attempts, which get the
+/// message anew, are denied too.
+#[derive(Default)]
+pub(crate) struct SchemaDenials {
+    first_by_topic: BTreeMap<TopicName, Instant>,
+}
+
+impl SchemaDenials {
+    /// Notes a denial. An error is the reason to end the attempt.
+    pub fn confirm(&mut self, source: &TopicName, now: Instant) -> Result<(), String> {
+        // No later attempt would get the message.
+        if source.domain() == Domain::NonPersistent {
+            return Ok(());
+        }
+        self.first_by_topic
+            .retain(|_, first| now.since(*first) < DENIAL_MEMORY);
+        let first = self.first_by_topic.entry(source.clone()).or_insert(now);
+        if now.since(*first) < DENIAL_TIME {
+            return Err(format!(
+                "the schema of a message does not exist; after {} s it is copied without one",
+                DENIAL_TIME.as_secs()
+            ));
+        }
+        Ok(())
+    }
+}
 
 /// The target's version for each source version that has been registered there.
 #[derive(Default)]

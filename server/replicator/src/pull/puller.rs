@@ -213,6 +213,9 @@ impl Puller {
                         );
                     }
                     None if response.error_code == Some(ServerError::TopicNotFound as i32) => {
+                        links
+                            .schema_denials
+                            .confirm(&self.source, ctx.now.instant)?;
                         self.schemas.resolve(None);
                     }
                     None => return Err(refused("a schema", response.error_message())),

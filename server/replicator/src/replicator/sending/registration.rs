@@ -81,7 +81,10 @@ impl Replicator {
         match result.map_err(|it| format!("cannot read a schema: {}", it.message))? {
             Some(found) => self.register_schema(found.schema, links, ctx),
             // It was deleted, and its version could mean another schema on the remote.
-            None => self.resolve_schema(None, links, ctx),
+            None => {
+                links.schema_denials.confirm(&self.topic, ctx.now.instant)?;
+                self.resolve_schema(None, links, ctx)
+            }
         }
     }
 
