@@ -200,6 +200,14 @@ pub fn schema_guards(id: &str) -> String {
     format!("/hulse/schema-guards/{id}")
 }
 
+/// The ledgers of a topic's schema versions, from before their removal until they are deleted. Hulse only.
+pub fn dropped_schemas(id: &str) -> String {
+    format!("{DROPPED_SCHEMAS}/{}", url_encode(id))
+}
+
+/// The parent of those keys.
+pub const DROPPED_SCHEMAS: &str = "/hulse/dropped-schemas";
+
 /// The schema locator of a topic; `id` is `tenant/namespace/local`.
 pub fn schema(id: &str) -> String {
     format!("/schemas/{id}")

@@ -5,6 +5,7 @@
 
 mod answers;
 mod changes;
+mod dropped;
 
 use crate::evolution::Progress;
 use crate::formats::{Locator, StoredSchema};
@@ -53,7 +54,7 @@ struct SchemaHistory {
     node_version: Option<i64>,
     /// The versions read so far, in locator order.
     stored: Vec<StoredSchema>,
-    /// The ledgers that a locator update of unknown outcome adds or removes. Such an update may still take
+    /// The ledgers that a locator update of unknown outcome adds. Such an update may still take
     /// effect for as long as the node stays at `node_version`.
     unconfirmed_ledgers: Vec<i64>,
 }

@@ -180,6 +180,19 @@ impl Stores {
         reply.await
     }
 
+    /// Deletes a ledger, unless it is gone already.
+    pub async fn delete_ledger(&self, ledger: i64) -> Result<(), LedgerError> {
+        self.call_ledger(|op_id| LedgerRequest::Delete { op_id, ledger });
+        let reply = self.reply(|reply| match reply {
+            Reply::Ledger(LedgerReply::Deleted { result, .. }) => Some(result),
+            _ => None,
+        });
+        match reply.await {
+            Err(LedgerError::NoSuchLedger(_)) => Ok(()),
+            result => result,
+        }
+    }
+
     /// Writes the only entry of a new ledger.
     pub async fn append_and_seal(&self, ledger: i64, body: Bytes) -> Result<(), LedgerError> {
         let length = body.len() as u64;

@@ -45,11 +45,6 @@ impl SchemaHistory {
                 return None;
             }
             SchemaRequest::Delete { force: false } if is_full => Err(self.too_many_versions()),
-            SchemaRequest::Delete { force: true } | SchemaRequest::Purge { .. }
-                if self.node_version.is_none() =>
-            {
-                Ok(None)
-            }
             SchemaRequest::Delete { .. } | SchemaRequest::Purge { .. } => {
                 return Some(Need::Change);
             }

@@ -39,22 +39,38 @@ impl SchemaHistory {
     /// Makes the change that the first queued request needs, and responds to it.
     pub(super) async fn change(&mut self) -> Result<(), Interruption> {
         let request = self.queue().front().map(|pending| pending.request.clone());
-        match request {
+        let response = match request {
             Some(SchemaRequest::Check { schema, .. }) => {
-                self.register_version(NewVersion::Schema(schema)).await
+                Some(self.register_version(NewVersion::Schema(schema)).await?)
             }
             Some(SchemaRequest::Delete { force: false }) => {
-                self.register_version(NewVersion::Tombstone).await
+                Some(self.register_version(NewVersion::Tombstone).await?)
             }
             Some(SchemaRequest::Delete { force: true }) => {
-                self.register_version(NewVersion::FirstTombstone).await
+                let dropped = self.record_dropped().await?;
+                if self.node_version.is_some() {
+                    self.register_version(NewVersion::FirstTombstone).await?;
+                }
+                self.delete_dropped(dropped).await?;
+                None
             }
-            Some(SchemaRequest::Purge { lease, absent }) => self.purge(lease, absent).await,
-            Some(SchemaRequest::Get { .. } | SchemaRequest::All) | None => Ok(()),
+            Some(SchemaRequest::Purge { lease, absent }) => {
+                let dropped = self.record_dropped().await?;
+                if self.node_version.is_some() {
+                    self.purge(lease, absent).await?;
+                }
+                self.delete_dropped(dropped).await?;
+                None
+            }
+            Some(SchemaRequest::Get { .. } | SchemaRequest::All) | None => return Ok(()),
+        };
+        if let Some(pending) = self.queue().pop_front() {
+            self.stores.with(|ctx| ctx.respond(&pending, Ok(response)));
         }
+        Ok(())
     }
 
-    async fn register_version(&mut self, new: NewVersion) -> Result<(), Interruption> {
+    async fn register_version(&mut self, new: NewVersion) -> Result<VersionedSchema, Interruption> {
         let ledger = self.write_ledger(&new).await?;
 
         let needs_guard = self.has_shared_stores && self.node_version.is_some();
@@ -74,9 +90,7 @@ impl SchemaHistory {
         let replaces_all = matches!(new, NewVersion::FirstTombstone);
         let mut locator = self.locator.clone();
         if replaces_all {
-            let removed = locator.locations.drain(..);
-            self.unconfirmed_ledgers
-                .extend(removed.map(|location| location.ledger));
+            locator.locations.clear();
         }
         locator
             .locations
@@ -96,13 +110,11 @@ impl SchemaHistory {
             stored_ms,
         });
         self.delete_unlisted_ledgers();
-        let registered = VersionedSchema {
+        Ok(VersionedSchema {
             version,
             schema,
             stored_ms,
-        };
-        self.respond_to_first((!replaces_all).then_some(registered));
-        Ok(())
+        })
     }
 
     /// Writes a version into a new ledger, and returns its id.
@@ -175,7 +187,7 @@ impl SchemaHistory {
         Ok(())
     }
 
-    /// Deletes the locator and all versions, while the key `lease` exists and the keys `absent` do not.
+    /// Deletes the locator, while the key `lease` exists and the keys `absent` do not.
     async fn purge(&mut self, lease: String, absent: Vec<String>) -> Result<(), Interruption> {
         let mut conditions = Vec::new();
         for path in absent {
@@ -198,16 +210,12 @@ impl SchemaHistory {
                 self.tries = 0;
                 self.node_version = None;
                 self.stored.clear();
-                for location in std::mem::take(&mut self.locator.locations) {
-                    self.stores
-                        .with(|ctx| ctx.delete_in_background(location.ledger));
-                }
+                self.locator.locations.clear();
             }
             // A condition is not met, so the schemas stay.
             Err(MetadataError::BadVersion(path, _)) if path != self.path() => {}
             Err(error) => return Err(self.read_again_after(ErrorCode::MetadataError, &error)),
         }
-        self.respond_to_first(None);
         Ok(())
     }
 
@@ -225,11 +233,5 @@ impl SchemaHistory {
 
     fn expected(&self) -> Expect {
         self.node_version.map_or(Expect::Absent, Expect::Version)
-    }
-
-    fn respond_to_first(&mut self, version: Option<VersionedSchema>) {
-        if let Some(pending) = self.queue().pop_front() {
-            self.stores.with(|ctx| ctx.respond(&pending, Ok(version)));
-        }
     }
 }

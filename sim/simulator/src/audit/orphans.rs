@@ -6,7 +6,6 @@ use crate::exceptions;
 use crate::world::World;
 use hulse_model::paths::ledgers::ledger_path;
 use hulse_reference_model::Known;
-use hulse_schema_registry::formats::Locator;
 use hulse_sim_os::Process;
 use std::time::Duration;
 
@@ -73,9 +72,6 @@ fn explain_in_cluster(
     match listing {
         None if is_interrupted => Ok(exceptions::ORPHAN_LEDGER),
         None => Err(format!("{host} created at {at:?} and never listed")),
-        Some(_) if is_interrupted && ledger.schema().is_some() => {
-            Ok(exceptions::SCHEMA_DELETION_LEAKS)
-        }
         Some(_) => Err(format!("{host} dropped from {} at {at:?}", last_step.path)),
     }
 }
@@ -146,28 +142,13 @@ fn explain_in_standalone(site: &Site, ledger: &Ledger) -> Result<Known, String> 
         let has_moved_on = stored_keys::ledgers(&keys)
             .any(|next| listed.contains(&next.id) && follows(&next, ledger));
         let is_schema = ledger.schema().is_some();
-        return if is_before_forced_deletion(&keys, ledger) {
-            Ok(exceptions::SCHEMA_DELETION_LEAKS)
-        } else if has_moved_on {
+        return if has_moved_on {
             Err("had been replaced when its process ended".to_owned())
         } else if !was_listed && (has_owner || is_schema) {
             Ok(exceptions::ORPHAN_LEDGER)
-        } else if is_schema && !has_owner {
-            Ok(exceptions::SCHEMA_DELETION_LEAKS)
         } else {
             Err("had been dropped when its process ended".to_owned())
         };
     }
     Err("the running process has left".to_owned())
-}
-
-/// Whether the ledger is of a schema that lists only the later tombstone of a forced deletion.
-fn is_before_forced_deletion(keys: &Keys, ledger: &Ledger) -> bool {
-    let path = ledger.schema().map(hulse_model::paths::schema);
-    let node = keys.iter().find(|(key, _)| Some(key) == path.as_ref());
-    let locator = node.and_then(|(_, value)| Locator::decode(value).ok());
-    match &locator.unwrap_or_default().locations[..] {
-        [tombstone] => tombstone.version > 0 && tombstone.ledger > ledger.id,
-        _ => false,
-    }
 }
