@@ -128,6 +128,9 @@ struct RestoreArguments {
     /// Go on if only this bookie does not answer. Can be repeated
     #[arg(long, value_name = "BOOKIE", conflicts_with = "force")]
     lost: Vec<String>,
+    /// The separate configuration store, if it was restored too. It gets the partition counts of newer topics
+    #[arg(long, value_name = "URL")]
+    configuration_store: Option<String>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -224,6 +227,9 @@ async fn connect_and_run(
     if let Some(url) = &arguments.metadata_store {
         settings.set_brokers_url(url);
     }
+    if let ClusterCommand::AcceptRestore(restore) = command {
+        (settings.configuration_url).clone_from(&restore.configuration_store);
+    }
     let stores = MetadataStores::connect(&settings).await?;
     let store = Store::new(stores.bookkeeper(), &settings.bookkeeper.ledgers_root);
     let brokers = Store::new(stores.pulsar(), hulse_model::paths::ledgers::ROOT);
@@ -297,6 +303,7 @@ async fn execute(
             force,
             ref lost,
             json,
+            ..
         }) => {
             let options = restore::Options {
                 dry_run,

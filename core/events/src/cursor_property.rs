@@ -74,6 +74,37 @@ impl CursorProperty {
         }
     }
 
+    /// The reserved property that a stored key is, or belongs to.
+    #[must_use]
+    pub fn of(key: &str) -> Option<CursorProperty> {
+        let mut all = Self::ALL.iter().copied();
+        all.find(|property| property.matches(key))
+    }
+
+    /// Whether a user has chosen it, so that it is the same on every partition. The others record progress.
+    #[must_use]
+    pub fn is_setting(self) -> bool {
+        match self {
+            Self::Paused
+            | Self::Filter
+            | Self::DeadLetterPolicy
+            | Self::DeadLetterRole
+            | Self::Backoff
+            | Self::Replicated => true,
+            Self::Released
+            | Self::Failed
+            | Self::Redrive
+            | Self::CompactedProgress
+            | Self::CompactedLedger
+            | Self::AcksInOrder
+            | Self::Rollback
+            | Self::Damaged
+            | Self::UnusedSince
+            | Self::EdgeCursorId
+            | Self::LinkRewinds => false,
+        }
+    }
+
     /// What this property means for a subscription that is handed back to Apache Pulsar.
     #[must_use]
     pub fn on_hand_back(self) -> OnHandBack {

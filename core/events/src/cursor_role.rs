@@ -136,7 +136,9 @@ impl CursorRole {
     #[must_use]
     pub fn on_restore(self) -> OnRestore {
         match self {
-            User | Replicator | Compaction | Redrive | Chunks => OnRestore::RollForward,
+            Redrive | Chunks => OnRestore::RollForward,
+            // Without these, their backlog would be skipped or trimmed.
+            User | Replicator | Compaction => OnRestore::RollForwardOrCreate,
             // Without this cursor, the entries of aborted transactions would be delivered.
             Transactions => OnRestore::RollForwardOrCreate,
             // A newer snapshot may have the ids of lost messages, whose resends would be dropped.

@@ -87,6 +87,8 @@ pub struct Policies {
     /// The topic keeps all data until a takeover or a restore is finished. That
     /// suspends any TTL and subscription expiry, also those in here.
     pub is_held: bool,
+    /// That is because of a restore.
+    pub is_restored: bool,
 }
 
 /// A cluster's service URLs. At least one is set.

@@ -6,7 +6,7 @@ pub mod cursor_node;
 pub mod label;
 pub mod ledger_list;
 pub mod offloaded_copy;
-mod references;
+pub(crate) mod references;
 
 /// The generated types.
 #[expect(missing_docs, reason = "generated from proto/ManagedLedger.proto")]

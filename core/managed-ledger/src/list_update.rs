@@ -7,7 +7,7 @@
 
 use crate::close::REOPEN_AFTER_FAILURE;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
-use crate::formats::label::{Birth, Contents, custom_metadata};
+use crate::formats::label::{Birth, Contents, cluster_tag, custom_metadata};
 use crate::formats::ledger_list::ListedLedger;
 use crate::node_write::{NodeWrite, Progress};
 use crate::outage::Outage;
@@ -210,6 +210,9 @@ impl ManagedLedger {
             list_version: self.version,
             // Bookies keep a trimmed ledger for a while, so a restore can still find it.
             last_sealed: self.list.last_sealed_entry().max(self.list.last_removed),
+            cluster: (self.settings.is_clustered)
+                .then(|| cluster_tag(&self.settings.offload.cluster)),
+            partitions: self.list.partitions(),
         }
     }
 

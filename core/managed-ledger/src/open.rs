@@ -209,7 +209,12 @@ impl ManagedLedger {
             }) if !self.is_opened_to_delete => {
                 self.fail_to_open(LogError::BeingDeleted(self.topic.to_string()), effects)
             }
-            Ok(Found::List { value, stat, .. }) => {
+            Ok(Found::List {
+                value,
+                stat,
+                partitions,
+                ..
+            }) => {
                 let list = match LedgerList::decode(&value) {
                     Ok(list) => list,
                     // Deletion can proceed without the list, but the ledgers in it are not
@@ -223,6 +228,7 @@ impl ManagedLedger {
                 self.buckets = Buckets::from_list(&list);
                 self.list = list;
                 self.version = stat.version;
+                self.record_partitions(partitions);
                 if self.list.created_ms == 0 {
                     // etcd has no times.
                     self.list.created_ms = Some(stat.created_ms)
@@ -241,8 +247,22 @@ impl ManagedLedger {
                     },
                 }
             }
-            Ok(Found::Missing(preconditions)) => self.create_log(now, preconditions, effects),
+            Ok(Found::Missing {
+                conditions,
+                partitions,
+            }) => {
+                self.record_partitions(partitions);
+                self.create_log(now, conditions, effects);
+            }
             Err(error) => self.fail_to_open(error, effects),
+        }
+    }
+
+    /// Only a cluster's restore needs the count. It stays in the list, so that later loads do not depend on the
+    /// configuration store.
+    fn record_partitions(&mut self, count: u32) {
+        if self.settings.is_clustered && count > 0 {
+            self.list.set_partitions(count);
         }
     }
 

@@ -25,6 +25,7 @@ pub(crate) fn is_reserved(key: &str) -> bool {
         compacted::COMPACTING,
         compacted::LAST_TOMBSTONE,
         dropped_ledgers::PROPERTY,
+        crate::formats::references::PARTITIONS_PROPERTY,
         crate::open::restored::PROPERTY,
         crate::offload::strays::PROPERTY,
     ]

@@ -455,6 +455,8 @@ impl TopicSettings {
             settings.is_held = true;
             settings.suspend_expiry();
         }
+        // The restore may have lost a replicator's cursor, whose backlog must still be sent.
+        settings.replicators.starts_at_earliest |= policies.is_restored;
         settings
     }
 

@@ -9,6 +9,7 @@ pub mod check;
 pub mod hold;
 mod new_topics;
 mod orphans;
+mod partitions;
 mod reconcile;
 mod references;
 pub mod restore;

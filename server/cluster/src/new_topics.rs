@@ -1,61 +1,273 @@
-//! Keeps the topics that are newer than a backup, if the backup's topics depend on them. A dead-letter topic
-//! has their messages, whose acks the restore keeps. A coordinator has the outcomes of their transactions.
+//! Gives the topics that are newer than a backup their keys again, from the labels of their ledgers.
+//!
+//! A new topic starts as a log without ledgers, and then gets them as the backup's topics do (`roll_forward`).
+//! A topic that was deleted and created again replaces the backup's topic of its name.
 
-use crate::references::References;
-use hulse_auto_recovery::restore::Survey;
+use crate::reconcile::{self, is_coordinator, update};
+use crate::references::{Kind, References};
+use bytes::Bytes;
+use hulse_auto_recovery::restore::{Loss, Lost, Survey};
 use hulse_auto_recovery::{Error, Store};
 use hulse_dead_letter::moved_from;
+use hulse_events::cursor_role::{CursorRole, OnRestore};
 use hulse_events::dead_letter::{DEAD_LETTERS_PROPERTY, is_dead_letter_or_retry_topic};
+use hulse_events::topic_state::TopicState;
 use hulse_events::transactions::coordinator_of;
 use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_metadata_store::Expect;
 use hulse_model::{TopicName, deleted_topics, paths};
-use std::collections::BTreeSet;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The topic of a ledger and its creation time, if a restore could add it. The namespace and the
-/// partition count of any other topic may be unknown.
-pub fn candidate(pulsar: &Store, references: &References, label: &str) -> Option<(TopicName, u64)> {
-    let label = Label::parse(label)?;
+/// The topic that a label names, and the path of its log.
+fn topic_of(pulsar: &Store, label: &Label) -> Option<(TopicName, String)> {
     let log = format!("{}/{}", paths::MANAGED_LEDGERS, label.log);
-    let (topic, path) = (paths::topic_of_log(&log)?, pulsar.pulsar_path(&log));
-    let is_plain = label.contents == Contents::Entries
-        && topic.partition().is_none()
-        && !references.has(&format!("{path}-partition-0"))
-        && references.has_sibling(&path);
-    let is_possible = is_plain || coordinator_of(&topic).is_some();
-    (is_possible && !references.has(&path)).then_some((topic, label.birth.log_created_ms))
+    Some((paths::topic_of_log(&log)?, pulsar.pulsar_path(&log)))
 }
 
-/// Adds these topics without ledgers. They then get theirs as the backup's topics do.
-pub async fn keep(
-    pulsar: &Store,
-    references: &mut References,
-    survey: &Survey,
-    is_dry_run: bool,
-) -> Result<(), Error> {
-    // Of several topics with one name, the latest.
-    for salvage in survey.salvage.values().rev() {
-        let Some((topic, created_ms)) = candidate(pulsar, references, &salvage.label) else {
-            continue;
-        };
+/// Whether a ledger with this label may belong to a topic that is newer than the backup.
+pub fn is_candidate(pulsar: &Store, references: &References, ledger: i64, label: &Label) -> bool {
+    let Some((topic, path)) = topic_of(pulsar, label) else {
+        return false;
+    };
+    if references.is_foreign(label) || references.precedes_conversion(ledger) {
+        return false;
+    }
+    if let Contents::Cursor(name) = &label.contents
+        && CursorRole::of(name).on_restore() != OnRestore::RollForwardOrCreate
+    {
+        return false;
+    }
+    match references.created_ms(&path) {
+        None if coordinator_of(&topic).is_some() => true,
+        None => references.is_own(label) || references.has_sibling(&path),
+        Some(_) if is_coordinator(&path) => false,
+        Some(created_ms) => references.is_own(label) && label.birth.log_created_ms > created_ms,
+    }
+}
+
+/// What the ledgers of one topic say about it. A name can have had several topics.
+struct Incarnation {
+    topic: TopicName,
+    created_ms: u64,
+    /// Its first ledger that is left.
+    ledger: i64,
+    /// The partition count of its partitioned topic, or 0.
+    partitions: u32,
+    has_dead_letters: bool,
+    /// A label names this cluster. Older releases wrote none that does.
+    is_own: bool,
+}
+
+impl Incarnation {
+    fn list(&self) -> Bytes {
         let mut list = LedgerList {
-            created_ms,
+            created_ms: self.created_ms,
             ..LedgerList::default()
         };
-        if is_dead_letter_or_retry_topic(&topic) || moved_from(&salvage.body).is_some() {
+        list.set_partitions(self.partitions);
+        if self.has_dead_letters {
             list.properties
                 .push((DEAD_LETTERS_PROPERTY.to_owned(), "true".to_owned()));
-        } else if coordinator_of(&topic).is_none() {
+        }
+        list.encode()
+    }
+
+    /// Clusters can share bookies, so an older release's topic is taken only if the backup's topics
+    /// depend on it: for their dead letters, or for the outcomes of their transactions.
+    fn may_be_kept(&self) -> bool {
+        let is_needed = self.has_dead_letters && self.topic.partition().is_none();
+        self.is_own || is_needed || coordinator_of(&self.topic).is_some()
+    }
+}
+
+/// The logs that a restore adds to the backup, and those that they replace.
+#[derive(Default)]
+pub struct NewTopics {
+    /// By the path of the log.
+    added: BTreeMap<String, Incarnation>,
+    /// The keys of the replaced logs and their cursors, children first, with their ledgers.
+    replaced: Vec<(String, Vec<i64>)>,
+}
+
+impl NewTopics {
+    /// Finds the topics, and changes `references` to what they will be after [`NewTopics::apply`].
+    pub fn find(pulsar: &Store, references: &mut References, survey: &Survey) -> NewTopics {
+        let mut added = BTreeMap::new();
+        for (path, mut incarnations) in incarnations(pulsar, references, survey) {
+            // A log gets its creation time when it is first loaded, so the first of these may be the backup's.
+            if references.created_ms(&path) == Some(0) {
+                incarnations.pop_first();
+            }
+            if let Some((_, latest)) = incarnations.pop_last()
+                && latest.may_be_kept()
+            {
+                added.insert(path, latest);
+            }
+        }
+        let outdated = outdated_forms(pulsar, references, &added);
+        added.retain(|path, _| !outdated.contains(path));
+        let mut replaced = Vec::new();
+        for path in outdated.iter().chain(added.keys()) {
+            replaced.extend(references.remove_topic(path));
+        }
+        for (path, new) in &added {
+            references.add_topic(path, &new.list());
+        }
+        NewTopics { added, replaced }
+    }
+
+    /// The topics and partitions, each with one of its ledgers.
+    pub fn added(&self) -> impl Iterator<Item = (&TopicName, i64)> {
+        self.added.values().map(|new| (&new.topic, new.ledger))
+    }
+
+    /// The keys of the backup that belong to deleted topics, whose names the new ones have.
+    fn replaced_keys(&self) -> impl Iterator<Item = &str> {
+        self.replaced.iter().map(|(path, _)| path.as_str())
+    }
+
+    /// The ledgers of those keys.
+    pub fn replaced_ledgers(&self) -> impl Iterator<Item = Lost> {
+        self.replaced.iter().flat_map(|(path, ledgers)| {
+            ledgers.iter().map(|&ledger| Lost {
+                ledger,
+                label: path.clone(),
+                loss: Loss::Deleted,
+                entries: None,
+            })
+        })
+    }
+
+    /// Can be repeated with a new search after a failure.
+    pub async fn apply(&self, [store, pulsar]: [&Store; 2]) -> Result<(), Error> {
+        let ledgers = self.replaced_ledgers().map(|lost| lost.ledger);
+        reconcile::note_droppable(store, ledgers).await?;
+        for (topic, _) in self.added() {
+            forget_earlier_topic(pulsar, topic).await?;
+        }
+        for path in self.replaced_keys() {
+            update(pulsar, path, |_| None).await?;
+        }
+        for (path, new) in &self.added {
+            pulsar.write(path, new.list(), Expect::Absent).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The backup may have caught the earlier topic of a name in the middle of its deletion, which brokers would
+/// complete on the new one. An unpartitioned topic also must not inherit a partition count.
+async fn forget_earlier_topic(pulsar: &Store, new: &TopicName) -> Result<(), Error> {
+    let is_deletion = |value: &Bytes| {
+        let state = serde_json::from_slice::<TopicState>(value);
+        state.is_ok_and(|state| state.deletion.is_some())
+    };
+    let state = pulsar.pulsar_path(&paths::topic_state(new));
+    update(pulsar, &state, |value| {
+        (!is_deletion(&value)).then_some(value)
+    })
+    .await?;
+
+    let Ok(whole) = TopicName::parse(new.base()) else {
+        return Ok(());
+    };
+    let change = |value: Bytes| {
+        new.partition()?;
+        match serde_json::from_slice::<Value>(&value) {
+            Ok(mut record) if record["deleted"] == true => {
+                record["deleted"] = false.into();
+                Some(record.to_string().into())
+            }
+            _ => Some(value),
+        }
+    };
+    update(
+        pulsar,
+        &pulsar.pulsar_path(&paths::partitioned(&whole)),
+        change,
+    )
+    .await
+}
+
+/// The topics that the newer ledgers may belong to, by the path of their log and their creation time.
+fn incarnations(
+    pulsar: &Store,
+    references: &References,
+    survey: &Survey,
+) -> BTreeMap<String, BTreeMap<u64, Incarnation>> {
+    let mut all = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (&ledger, salvage) in &survey.salvage {
+        let Some(label) = Label::parse(&salvage.label) else {
+            continue;
+        };
+        let Some((topic, path)) = topic_of(pulsar, &label) else {
+            continue;
+        };
+        if !is_candidate(pulsar, references, ledger, &label) {
             continue;
         }
-        let (path, value) = (pulsar.pulsar_path(&paths::log(&topic)), list.encode());
-        references.add_topic(&path, &value);
-        if !is_dry_run {
-            pulsar.write(&path, value, Expect::Absent).await?;
+        let created_ms = label.birth.log_created_ms;
+        let of_name = all.entry(path).or_default();
+        let found = of_name.entry(created_ms).or_insert(Incarnation {
+            has_dead_letters: is_dead_letter_or_retry_topic(&topic),
+            topic,
+            created_ms,
+            ledger,
+            partitions: label.birth.partitions,
+            is_own: false,
+        });
+        found.is_own |= references.is_own(&label);
+        found.has_dead_letters |=
+            label.contents == Contents::Entries && moved_from(&salvage.body).is_some();
+    }
+    all
+}
+
+/// A name is a partitioned topic's or an unpartitioned one's. Where a new topic makes it both, returns the logs
+/// of the form that was created first, and so has been deleted.
+fn outdated_forms(
+    pulsar: &Store,
+    references: &References,
+    added: &BTreeMap<String, Incarnation>,
+) -> BTreeSet<String> {
+    let created_ms = |path: &str| match added.get(path) {
+        Some(new) => Some(new.created_ms),
+        None => references.created_ms(path),
+    };
+    let names = BTreeSet::from_iter(added.values().map(|new| new.topic.base()));
+    let mut outdated = BTreeSet::new();
+    for whole in names.into_iter().flat_map(TopicName::parse) {
+        let plain = pulsar.pulsar_path(&paths::log(&whole));
+        // Without a creation time, nothing proves which came first.
+        let Some(plain_created_ms @ 1..) = created_ms(&plain) else {
+            continue;
+        };
+        let prefix = format!("{plain}-partition-");
+        let of_backup = references.of_kind(Kind::Topic).map(|(path, _)| path);
+        let logs = of_backup.chain(added.keys().map(String::as_str));
+        let is_partition = |path: &&str| {
+            let index = path.strip_prefix(&prefix);
+            index.is_some_and(|index| index.parse::<u32>().is_ok())
+        };
+        let partitions = Vec::from_iter(logs.filter(is_partition));
+        // A client can create a log with the name of a partition, next to an unpartitioned topic.
+        let has_count = |path: &&str| match added.get(*path) {
+            Some(new) => new.partitions > 0,
+            None => references.partitions(path) > 0,
+        };
+        if !partitions.iter().any(has_count) {
+            continue;
+        }
+        let latest = partitions.iter().filter_map(|path| created_ms(path)).max();
+        if latest > Some(plain_created_ms) {
+            outdated.insert(plain);
+        } else {
+            outdated.extend(partitions.into_iter().map(str::to_owned));
         }
     }
-    Ok(())
+    outdated
 }
 
 /// Records the partitioned topics that the restore loses as deleted, so that their producers cannot create
@@ -88,3 +300,6 @@ pub async fn record_lost_names(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,6 @@
 //! Makes restored topics, cursors and schemas agree with the ledgers that the bookies have.
 
+use super::new_topics::NewTopics;
 use super::references::{Kind, References};
 use bytes::Bytes;
 use hulse_auto_recovery::ledger::StoredLedger;
@@ -25,9 +26,15 @@ pub async fn keep_newer_schemas(
     [store, pulsar]: [&Store; 2],
     survey: &Survey,
     references: &References,
+    new_topics: &NewTopics,
     listed: &[i64],
     is_dry_run: bool,
 ) -> Result<BTreeSet<i64>, Error> {
+    let recreated = BTreeSet::from_iter(
+        new_topics
+            .added()
+            .filter_map(|(topic, _)| schema_id(&paths::log(topic))),
+    );
     let topics = references.of_kind(Kind::Topic);
     let mut ids: BTreeSet<String> = topics.filter_map(|(path, _)| schema_id(path)).collect();
     let (unusable, mut kept) = (survey.unusable(), BTreeSet::new());
@@ -55,12 +62,20 @@ pub async fn keep_newer_schemas(
                 .locations
                 .retain(|version| is_usable(&version.ledger));
         }
-        let Some(locator) = old.continued_by(&later) else {
-            continue;
+        let locator = match old.continued_by(&later) {
+            Some(locator) => locator,
+            // The old versions were deleted with the topic that had the name before.
+            None if recreated.contains(id) && !later.locations.is_empty() => later,
+            None => continue,
         };
         let all = ledgers(&locator);
         ids.remove(id);
         if !is_dry_run {
+            let mut replaced = ledgers(&old);
+            replaced.retain(|ledger| !all.contains(ledger));
+            if !replaced.is_empty() {
+                note_droppable(store, replaced).await?;
+            }
             pulsar
                 .write(&path, locator.encode(), Expect::Anything)
                 .await?;
@@ -146,22 +161,30 @@ pub async fn remove_lost(
     survey: &Survey,
     references: &References,
 ) -> Result<(), Error> {
-    // A repetition would no longer find them in their keys.
-    let mut droppable = Notes::read(store, "droppable").await?;
-    let ledgers = droppable_ledgers(survey, references);
-    let notes = Vec::from_iter(ledgers.iter().map(|id| json!({"id": id})));
-    droppable.add(store, notes, false).await?;
+    let droppable = note_droppable(store, droppable_ledgers(survey, references)).await?;
     remove_references(pulsar, survey, references).await?;
     let remaining = References::read(pulsar).await?;
     if remaining.has_unreadable() {
         return Ok(());
     }
-    for &id in droppable.ledgers().difference(&remaining.ledgers()) {
+    for &id in droppable.difference(&remaining.ledgers()) {
         if let Some(stored) = StoredLedger::read(store, id).await? {
             stored.delete(store).await?;
         }
     }
     Ok(())
+}
+
+/// Has [`remove_lost`] delete these ledgers if nothing refers to them then. A repetition would no longer find
+/// them in their keys. Returns all that were noted.
+pub async fn note_droppable(
+    store: &Store,
+    ledgers: impl IntoIterator<Item = i64>,
+) -> Result<BTreeSet<i64>, Error> {
+    let mut droppable = Notes::read(store, "droppable").await?;
+    let notes = Vec::from_iter(ledgers.into_iter().map(|id| json!({"id": id})));
+    droppable.add(store, notes, false).await?;
+    Ok(droppable.ledgers())
 }
 
 /// The ledgers whose references [`remove_references`] may remove although they still exist.

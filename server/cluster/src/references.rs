@@ -6,12 +6,13 @@ use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
 use hulse_auto_recovery::{Error, Store};
 use hulse_events::cursor_role::{CursorRole, OnRestore};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
-use hulse_managed_ledger::formats::label::{Contents, Label};
+use hulse_managed_ledger::formats::label::{Contents, Label, cluster_tag};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::name::url_encode;
-use hulse_model::paths::{MANAGED_LEDGERS, TAKEOVER};
+use hulse_model::paths::{CLUSTER_MARKER, CLUSTERS, MANAGED_LEDGERS, TAKEOVER};
 use hulse_schema_registry::formats::Locator;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// What a key describes.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,12 +35,14 @@ pub struct Reference {
     compacting: Option<i64>,
     /// Those that it has deleted without a confirmed entry. Bookies may still have unconfirmed ones.
     empty: Vec<i64>,
+    /// For a partition: see [`LedgerList::partitions`].
+    partitions: u32,
 }
 
 impl Reference {
     fn parse(kind: Kind, path: &str, value: &Bytes) -> Option<Reference> {
         let (mut created_ms, mut latest, mut compacting) = (0, [None; 2], None);
-        let mut empty = Vec::new();
+        let (mut empty, mut partitions) = (Vec::new(), 0);
         let (required, mut all) = match kind {
             Kind::Topic => {
                 let list = LedgerList::decode(value).ok()?;
@@ -49,6 +52,7 @@ impl Reference {
                 );
                 compacting = list.compacting_ledger();
                 empty.clone_from(&list.empty_ledgers);
+                partitions = list.partitions();
                 (list.required_ledgers(), list.all_ledgers())
             }
             Kind::Cursor => match CursorNode::decode(value).ok()? {
@@ -73,6 +77,7 @@ impl Reference {
             latest,
             compacting,
             empty,
+            partitions,
         })
     }
 
@@ -80,7 +85,9 @@ impl Reference {
     fn is_log_of(&self, created_ms: u64, is_current: bool) -> bool {
         // A topic gets its creation time when it is first loaded. A takeover creates a coordinator's topic
         // anew, and the commits in the new one decide entries of topics that are still the same.
-        let may_differ = self.created_ms == 0 || is_coordinator(&self.path);
+        // A broker that runs through the restore creates a newer topic again, without its ledgers.
+        let is_recreated = self.latest[0].is_none() && created_ms < self.created_ms;
+        let may_differ = self.created_ms == 0 || is_coordinator(&self.path) || is_recreated;
         self.created_ms == created_ms || may_differ && is_current
     }
 
@@ -113,6 +120,20 @@ pub struct References {
     journal: Option<i64>,
     /// The key of a topic or cursor could not be decoded, and may refer to any ledger.
     has_unreadable: bool,
+    /// What the labels of this cluster's ledgers call it.
+    cluster: Option<u32>,
+}
+
+/// The name of the cluster whose brokers use the store. The first of them records it.
+async fn cluster_name(pulsar: &Store) -> Result<Option<String>, Error> {
+    let marker = pulsar.get(&pulsar.pulsar_path(CLUSTER_MARKER)).await?;
+    let marker = marker.and_then(|(value, _)| serde_json::from_slice(&value).ok());
+    let marker: serde_json::Value = marker.unwrap_or_default();
+    if let Some(name) = marker["cluster"].as_str() {
+        return Ok(Some(name.to_owned()));
+    }
+    let mut known = pulsar.children(&pulsar.pulsar_path(CLUSTERS)).await?;
+    Ok(if known.len() == 1 { known.pop() } else { None })
 }
 
 /// The latest journal that the state of a takeover names.
@@ -153,7 +174,18 @@ impl References {
             all: references,
             journal,
             has_unreadable,
+            cluster: cluster_name(pulsar).await?.as_deref().map(cluster_tag),
         })
+    }
+
+    /// Whether a label says that a broker of this cluster has created its ledger.
+    pub fn is_own(&self, label: &Label) -> bool {
+        self.cluster.is_some() && label.birth.cluster == self.cluster
+    }
+
+    /// Whether it says that one of another cluster has. Both are false if either cluster is unknown.
+    pub fn is_foreign(&self, label: &Label) -> bool {
+        self.cluster.is_some() && label.birth.cluster.is_some() && !self.is_own(label)
     }
 
     /// Whether they name all ledgers that topics and cursors need. A conversion keeps others for its undoing.
@@ -186,6 +218,21 @@ impl References {
         self.get(path).is_some()
     }
 
+    /// When the log at `path` was created: 0 if it has not recorded that, and `None` if there is none.
+    pub fn created_ms(&self, path: &str) -> Option<u64> {
+        Some(self.get(path)?.created_ms)
+    }
+
+    /// The partition count that the log at `path` has recorded, or 0.
+    pub fn partitions(&self, path: &str) -> u32 {
+        self.get(path).map_or(0, |log| log.partitions)
+    }
+
+    /// Whether there is a log at `path` that has ever listed a ledger of entries.
+    pub fn has_had_entries(&self, path: &str) -> bool {
+        self.get(path).is_some_and(|log| log.latest[0].is_some())
+    }
+
     /// Whether any key has the same parent.
     pub fn has_sibling(&self, path: &str) -> bool {
         let parent = path.trim_end_matches(|it| it != '/');
@@ -201,6 +248,29 @@ impl References {
             .splice(at..at, Reference::parse(Kind::Topic, path, value));
     }
 
+    /// Forgets a log and its cursors. Returns their keys, the log's last, each with its ledgers.
+    pub fn remove_topic(&mut self, path: &str) -> Vec<(String, Vec<i64>)> {
+        let cursors = self.range_below(path);
+        let mut removed = Vec::from_iter(self.all.drain(cursors));
+        if let Ok(at) = self.all.binary_search_by(|it| it.path.as_str().cmp(path)) {
+            removed.push(self.all.remove(at));
+        }
+        Vec::from_iter(removed.into_iter().map(|key| (key.path, key.all)))
+    }
+
+    fn range_below(&self, parent: &str) -> Range<usize> {
+        let prefix = format!("{parent}/");
+        let start = self.all.partition_point(|key| key.path < prefix);
+        let count = self.all[start..].partition_point(|key| key.path.starts_with(&prefix));
+        start..start + count
+    }
+
+    /// The keys of the cursors of the log at `path`.
+    pub fn cursors_of(&self, path: &str) -> impl Iterator<Item = &str> {
+        let cursors = &self.all[self.range_below(path)];
+        cursors.iter().map(|cursor| cursor.path.as_str())
+    }
+
     /// The key that a ledger continues, if that is a topic of the backup or one of its cursors.
     /// `is_current`: the ledger was not deleted before the backup.
     pub fn continued_by(
@@ -210,8 +280,7 @@ impl References {
         label: &Label,
         is_current: bool,
     ) -> Option<String> {
-        // A conversion keeps the ledgers that it has replaced until it is finished, and no key names them.
-        if Some(ledger) < self.journal {
+        if self.precedes_conversion(ledger) || self.is_foreign(label) {
             return None;
         }
         let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
@@ -238,6 +307,11 @@ impl References {
                 is_later.then_some(path)
             }
         }
+    }
+
+    /// A conversion keeps the ledgers that it has replaced until it is finished, and no key names them.
+    pub fn precedes_conversion(&self, ledger: i64) -> bool {
+        Some(ledger) < self.journal
     }
 
     /// Whether a ledger is later than all with entries that the log of this persistence name has listed.

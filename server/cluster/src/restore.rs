@@ -3,13 +3,16 @@
 use super::references::{Kind, References};
 use super::roll_forward::{self, Plan};
 use super::{Report, ledger_name, subject};
-use super::{hold, new_topics, reconcile};
+use super::{hold, partitions, reconcile};
+use crate::new_topics::{self, NewTopics};
 use hulse_auto_recovery::restore::{self, Loss, Lost, Notes};
 use hulse_auto_recovery::{Error, Settings, Store, ledger, marks};
 use hulse_events::{CursorRole, transactions};
-use hulse_model::paths;
+use hulse_managed_ledger::formats::label::Label;
+use hulse_model::{TopicName, paths};
 use hulse_resources::hold::Hold;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const SILENT_BOOKIES: &str = "Start them. If they are lost, or were decommissioned after the backup, \
                               name them with --lost, or use --force";
@@ -17,6 +20,12 @@ const SILENT_BOOKIES: &str = "Start them. If they are lost, or were decommission
 const UNNAMED_LOSSES: &str = "MORE MAY BE LOST: a ledger that only the silent bookies have is known only if the \
                               next ledger of its topic is left. So any topic may lack its latest messages, and more \
                               before a ledger that is listed as missing";
+
+const NEWER_SETTINGS: &str = "set their own policies and permissions again. Before consumers start, create any \
+                              subscription that had no stored ack, at the earliest position";
+
+const SEPARATE_CONFIGURATION: &str = "this store has no partition counts. If the configuration store was restored \
+                                      too, the acceptance needs --configuration-store";
 
 /// How to accept a restore.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,18 +70,28 @@ pub async fn run(
             true => is_current && !referred.contains(&ledger),
             false => {
                 roll_forward::target(pulsar, &references, (ledger, label), is_current).is_some()
-                    || is_current && new_topics::candidate(pulsar, &references, label).is_some()
+                    || is_current
+                        && Label::parse(label).is_some_and(|label| {
+                            new_topics::is_candidate(pulsar, &references, ledger, &label)
+                        })
             }
         };
     let mut survey = restore::survey(store, settings, options.dry_run, is_wanted, gives_up).await?;
-    new_topics::keep(pulsar, &mut references, &survey, options.dry_run).await?;
+    let new_topics = NewTopics::find(pulsar, &mut references, &survey);
     let (listed, plan) = (
         ledger::ids(store).await?,
         Plan::new(pulsar, &references, &survey),
     );
     let (stores, is_dry_run) = ([store, pulsar], options.dry_run);
-    let mut kept =
-        reconcile::keep_newer_schemas(stores, &survey, &references, &listed, is_dry_run).await?;
+    let mut kept = reconcile::keep_newer_schemas(
+        stores,
+        &survey,
+        &references,
+        &new_topics,
+        &listed,
+        is_dry_run,
+    )
+    .await?;
     kept.extend(plan.kept());
     kept.retain(|it| survey.salvage.contains_key(it));
     let may_have_transactions = !survey.unlisted_bookies.is_empty()
@@ -125,6 +144,11 @@ pub async fn run(
             loss: Loss::Deleted,
             entries: None,
         }));
+    let reported = BTreeSet::from_iter(survey.lost.iter().map(|lost| lost.ledger));
+    let replaced = new_topics.replaced_ledgers();
+    survey
+        .lost
+        .extend(replaced.filter(|lost| !reported.contains(&lost.ledger)));
     // Bookies keep a ledger for a while after its deletion, so it can look newer.
     let was_deleted = |it: &Lost| {
         it.loss == Loss::Newer
@@ -153,8 +177,17 @@ pub async fn run(
     all_kept
         .add(store, Vec::from_iter(kept), is_dry_run)
         .await?;
+    let mut all_new = Notes::read(store, "topics").await?;
+    let added = new_topics.added();
+    let added = added.map(|(topic, ledger)| json!({"id": ledger, "topic": topic.base()}));
+    all_new
+        .add(store, Vec::from_iter(added), is_dry_run)
+        .await?;
+    let newer_topics = NewerTopics::describe(pulsar, all_new.all()).await?;
     let mut next_ledger = None;
     if !options.dry_run {
+        new_topics.apply(stores).await?;
+        partitions::complete(pulsar, &references, &plan, &survey).await?;
         reconcile::mark_topics(pulsar, &references, may_have_transactions, |path| {
             plan.extends(path)
         })
@@ -179,6 +212,7 @@ pub async fn run(
             kept.len()
         ));
     }
+    lines.extend(newer_topics.lines());
     lines.push(format!("affected ledgers: {}", lost.len()));
     lines.extend(lost.iter().map(line));
     if survey.may_lack_newer {
@@ -219,6 +253,8 @@ pub async fn run(
         "evidence": evidence,
         "ledgers": lost,
         "kept": kept,
+        "newerTopics": newer_topics.names,
+        "missingNamespaces": newer_topics.missing_namespaces,
         "mayLackNewerLedgers": survey.may_lack_newer,
         "unlistedBookies": survey.unlisted_bookies,
         "failedBookies": survey.failures,
@@ -229,6 +265,56 @@ pub async fn run(
         json,
         is_success: true,
     })
+}
+
+/// What the report says about the topics that are newer than the backup, or have newer partitions.
+struct NewerTopics {
+    names: BTreeSet<String>,
+    /// Their policies and permissions are unknown, so only an operator can create them.
+    missing_namespaces: BTreeSet<String>,
+    has_configuration: bool,
+}
+
+impl NewerTopics {
+    async fn describe(pulsar: &Store, notes: &[Value]) -> Result<NewerTopics, Error> {
+        let names = notes.iter().filter_map(|note| note["topic"].as_str());
+        let mut topics = Vec::from_iter(names.flat_map(TopicName::parse));
+        topics.retain(|topic| topic.as_str() != transactions::COORDINATOR_TOPIC);
+        let has_configuration = partitions::has_configuration(pulsar).await?;
+        let mut missing_namespaces = BTreeSet::new();
+        for namespace in BTreeSet::from_iter(topics.iter().map(TopicName::namespace)) {
+            let path = pulsar.pulsar_path(&paths::policies(namespace));
+            if has_configuration && pulsar.get(&path).await?.is_none() {
+                missing_namespaces.insert(namespace.to_string());
+            }
+        }
+        Ok(NewerTopics {
+            names: topics.iter().map(TopicName::to_string).collect(),
+            missing_namespaces,
+            has_configuration,
+        })
+    }
+
+    fn lines(&self) -> Vec<String> {
+        if self.names.is_empty() {
+            return Vec::new();
+        }
+        let mut lines = vec![format!(
+            "kept topics that are newer than the backup, or have newer partitions: {}",
+            self.names.len()
+        )];
+        lines.extend(self.names.iter().map(|name| format!("  {name}")));
+        lines.push(NEWER_SETTINGS.to_owned());
+        for namespace in &self.missing_namespaces {
+            lines.push(format!(
+                "CREATE THE NAMESPACE {namespace} with its policies: the backup lacks it, and its topics are kept"
+            ));
+        }
+        if !self.has_configuration {
+            lines.push(SEPARATE_CONFIGURATION.to_owned());
+        }
+        lines
+    }
 }
 
 fn line(lost: &Value) -> String {

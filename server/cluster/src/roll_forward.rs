@@ -29,9 +29,10 @@ pub struct Plan {
     empty: BTreeSet<(String, i64)>,
     /// Ledgers that a kept one replaces, so that nothing is lost with them.
     replaced: BTreeSet<i64>,
-    /// When each log was created, by its persistence name. Of several with one name, the first; of a
-    /// coordinator's, the one with the latest ledger.
+    /// When each log was created, by its persistence name.
     created_ms: BTreeMap<String, u64>,
+    /// The partition count that the ledgers of each log report, or 0.
+    partitions: BTreeMap<String, u32>,
 }
 
 /// The key that a ledger continues, and its label.
@@ -64,9 +65,17 @@ impl Plan {
             ))
         }));
         for (.., (path, label)) in &targets {
-            let chosen = plan.created_ms.entry(label.log.clone()).or_insert(u64::MAX);
-            if label.birth.log_created_ms < *chosen || is_coordinator(path) {
-                *chosen = label.birth.log_created_ms;
+            let created_ms = label.birth.log_created_ms;
+            let chosen = plan.created_ms.entry(label.log.clone());
+            let chosen = chosen.or_insert(created_ms);
+            let log = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
+            // Several logs may have had the name.
+            if is_coordinator(path) {
+                *chosen = created_ms;
+            } else if references.has_had_entries(&log) {
+                *chosen = created_ms.min(*chosen);
+            } else {
+                *chosen = created_ms.max(*chosen);
             }
         }
         for (ledger, salvage, (path, label)) in targets {
@@ -79,6 +88,8 @@ impl Plan {
             if plan.created_ms[&log] != birth.log_created_ms {
                 continue;
             }
+            let partitions = plan.partitions.entry(log.clone()).or_default();
+            *partitions = birth.partitions.max(*partitions);
             plan.sealed
                 .extend(birth.last_sealed.map(|last| (last.ledger, last.entry + 1)));
             if let Some(last) = birth.last_sealed
@@ -111,6 +122,20 @@ impl Plan {
             plan.ledgers.entry(key).or_default().push(ledger);
         }
         plan
+    }
+
+    /// The persistence names of the logs that get ledgers, or whose cursors do, with their partition counts.
+    pub fn logs(&self) -> impl Iterator<Item = (&str, u32)> {
+        let logs = self.partitions.iter();
+        logs.map(|(log, count)| (log.as_str(), *count))
+    }
+
+    /// The keys of those cursors of the log at `path`, each with its ledger.
+    pub fn cursors_of(&self, path: &str) -> impl Iterator<Item = (&str, i64)> {
+        let prefix = format!("{path}/");
+        let later = self.ledgers.range((prefix.clone(), Contents::Entries)..);
+        let keys = later.filter_map(|((key, _), ledgers)| Some((key.as_str(), *ledgers.last()?)));
+        keys.take_while(move |(key, _)| key.starts_with(&prefix))
     }
 
     pub fn kept(&self) -> impl Iterator<Item = i64> {
@@ -160,18 +185,17 @@ impl Plan {
     ) -> Result<(), Error> {
         let mut sizes = Vec::new();
         for (log, &created_ms) in &self.created_ms {
+            let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{log}"));
             let change = |value| match LedgerList::decode(&value) {
-                Ok(list) if list.created_ms == 0 => {
+                Ok(list)
+                    if list.created_ms == 0
+                        || list.highest_ledger().is_none() && !is_coordinator(&path) =>
+                {
                     Some(LedgerList { created_ms, ..list }.encode())
                 }
                 _ => Some(value),
             };
-            update(
-                pulsar,
-                &pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{log}")),
-                change,
-            )
-            .await?;
+            update(pulsar, &path, change).await?;
         }
         for ledger in self.kept() {
             survey.salvage[&ledger].keep(store).await?;

@@ -12,17 +12,12 @@ use std::time::Duration;
 
 const SCHEMA_AFTER_RESTORE: Known = Known::exception(
     "SchemaAfterRestore",
-    "A restore loses the schemas of newer topics, although clients still have their version numbers.",
+    "A restore loses the schemas of newer topics without ledgers, although clients still have their version numbers.",
 );
 
 const DURING_RESTORE: Known = Known::exception(
     "DuringRestore",
     "A broker that keeps running through a rollback lacks the newer schema versions and ledgers until `accept-restore`, and can lose what it stores meanwhile.",
-);
-
-const LINK_DROPS_SCHEMA_VERSION: Known = Known::pin(
-    "LinkDropsSchemaVersion",
-    "A broker that keeps running through a rollback denies a newer schema version, and a link then copies its messages without one.",
 );
 
 const CHUNKS_AFTER_RESTORE: Known = Known::exception(
@@ -106,15 +101,11 @@ impl Model {
             Some(at) if is_local => at,
             _ => Duration::MAX,
         };
-        if restore.losses.reused_ledgers.is_some() {
-            let is_in_backup = restore.present.contains(&id) || !change.undoes(stored_by);
-            let is_commit_undone = (message.content.transaction)
-                .is_some_and(|number| is_local && change.undoes(self.ended_by(number)));
-            return !is_in_backup || is_commit_undone;
-        }
-        let mut newer_logs = restore.losses.newer_logs.iter();
-        newer_logs.any(|&(log, created)| self.may_reach(id, log) && created < stored_by)
-            && !self.is_stored_after(restore, id, site)
+        let is_in_backup = restore.present.contains(&id) || !change.undoes(stored_by);
+        let is_commit_undone = (message.content.transaction)
+            .is_some_and(|number| is_local && change.undoes(self.ended_by(number)));
+        // A cluster's bookies keep what is newer than the backup.
+        restore.losses.reused_ledgers.is_some() && (!is_in_backup || is_commit_undone)
     }
 
     /// The known way in which a restore may have kept a message from a subscription.
@@ -207,17 +198,9 @@ impl Model {
             {
                 return Some(known);
             }
-            let mut newer_logs = restore.losses.newer_logs.iter();
-            // An added partition shares the schema of the first.
-            if newer_logs.any(|(new, _)| new.topic == log.topic && new.partition <= Some(0)) {
+            if restore.losses.lost_topics.contains(&log.topic) {
                 return Some(SCHEMA_AFTER_RESTORE);
             }
-        }
-        let mut earlier_sites = self
-            .restores_on_route(id, log.site, asked_at)
-            .filter(|(change, _)| change.scope.site != log.site);
-        if earlier_sites.any(|(_, restore)| restore.losses.is_live) {
-            return Some(LINK_DROPS_SCHEMA_VERSION);
         }
         self.during_restore(log)
     }

@@ -28,7 +28,7 @@ pub const UNNOTICED_RESTORE: Known = Known::exception(
 
 pub const OBJECT_OF_LOST_TOPIC: Known = Known::exception(
     "ObjectOfLostTopic",
-    "A restore loses the topics that its backup lacks. Their objects stay in the bucket.",
+    "A restore loses a newer topic that has no ledger left on the bookies, or whose name a later topic has. Its objects stay in the bucket.",
 );
 
 pub const LEFTOVER_AFTER_RESTORE: Known = Known::exception(
@@ -54,9 +54,4 @@ pub const ORPHAN_AFTER_RESTORE: Known = Known::exception(
 pub const RACK_WAS_DOWN: Known = Known::exception(
     "RackWasDown",
     "While no bookie of a further rack is usable, copies share a rack. They move afterwards.",
-);
-
-pub const SCHEMA_DELETION_LEAKS: Known = Known::pin(
-    "SchemaDeletionLeaks",
-    "A schema's ledgers are unlisted before they are deleted, so an interruption leaves them.",
 );

@@ -115,6 +115,7 @@ pub fn policies_of_topic(
     };
     Ok(Policies {
         is_held: true,
+        is_restored: Hold::Restore.is_in(&stored),
         retention: keep.retention,
         inactive_topics: keep.inactive_topics,
         offload: Some(Box::new(offload)),

@@ -124,7 +124,16 @@ impl Search<'_> {
             }
             None => self.gap(ledger).await?.end.entries,
         };
-        let last = [Some(entries - 1).filter(|it| *it >= 0)?];
+        if entries == 0 {
+            return None;
+        }
+        let (length, body) = self.entry(ledger, entries - 1).await?;
+        Some((End { entries, length }, body))
+    }
+
+    /// The length of a ledger up to an entry, and that entry's body.
+    pub(super) async fn entry(&mut self, ledger: &Ledger, entry: i64) -> Option<(u64, Bytes)> {
+        let copies = self.inventory.copies(ledger.id);
         let mut holders = Vec::from_iter(copies.iter().map(|(bookie, _)| bookie));
         // Apache's bookies do not list their ledgers.
         for fragment in ledger.fragments().rev() {
@@ -132,9 +141,9 @@ impl Search<'_> {
             holders.extend(members.filter(|it| self.inventory.unlisted.contains(it)));
         }
         for bookie in holders {
-            if let Ok(stored) = self.read(bookie, ledger, &last).await.remove(0) {
+            if let Ok(stored) = self.read(bookie, ledger, &[entry]).await.remove(0) {
                 let length = ledger.verify(&stored)?.length;
-                return Some((End { entries, length }, ledger.body(stored)?));
+                return Some((length, ledger.body(stored)?));
             }
         }
         None

@@ -55,6 +55,8 @@ pub struct Salvage {
     pub label: String,
     /// The body of its last entry.
     pub body: Bytes,
+    /// The body of its first entry, if it is a cursor's. That has the subscription's settings.
+    pub first_body: Option<Bytes>,
     /// Where it ends.
     pub end: End,
     ledger: Ledger,
@@ -116,7 +118,12 @@ impl Survey {
         let found = search.last_entry(&ledger).await;
         let has_lost_entries = self.ends.contains_key(&ledger.id);
         if !has_lost_entries && let Some((end, body)) = found {
+            let mut first_body = None;
+            if label.contains(", cursor ") {
+                first_body = search.entry(&ledger, 0).await.map(|(_, body)| body);
+            }
             let salvage = Salvage {
+                first_body,
                 label,
                 body,
                 end,

@@ -142,7 +142,7 @@ pub(crate) fn set(list: &mut LedgerList, property: &str, value: Option<String>) 
     list.properties.extend(pair);
 }
 
-fn value_of<'a>(list: &'a LedgerList, property: &str) -> Option<&'a str> {
+pub(crate) fn value_of<'a>(list: &'a LedgerList, property: &str) -> Option<&'a str> {
     let found = list.properties.iter().find(|(key, _)| key == property);
     found.map(|(_, value)| value.as_str())
 }

@@ -6,9 +6,13 @@
 //! managed-ledger NAME, cursor CURSOR, birth B
 //! compactedTopic TOPIC, birth B
 //!
-//! B = when the log was created / the version of its list [/ its last sealed entry [/ empty ledgers]]
+//! B = when the log was created / the version of its list / its last sealed entry / empty ledgers
+//!     / the tag of its cluster / the partition count of its topic
 //! ```
+//!
+//! The fields after the second can be empty, and older releases end earlier.
 
+use hulse_model::hash::murmur3_32;
 use hulse_model::{Position, TopicName};
 
 /// A bookie cuts a label at 512 bytes, or up to three earlier.
@@ -34,6 +38,16 @@ pub struct Birth {
     pub list_version: i64,
     /// Where an earlier ledger really ends. Bookies may have more entries, which were never confirmed.
     pub last_sealed: Option<Position>,
+    /// The [`cluster_tag`] of its broker. Clusters can share bookies.
+    pub cluster: Option<u32>,
+    /// The partition count of its topic when the log was first loaded, or 0.
+    pub partitions: u32,
+}
+
+/// Stands for the name of a cluster in labels, which have little room.
+#[must_use]
+pub fn cluster_tag(name: &str) -> u32 {
+    murmur3_32(name.as_bytes())
 }
 
 /// A parsed label.
@@ -69,15 +83,22 @@ impl Label {
             _ => return None,
         };
         let mut fields = birth.split('/');
-        let birth = Birth {
-            log_created_ms: fields.next()?.parse().ok()?,
-            list_version: fields.next()?.parse().ok()?,
-            last_sealed: fields.next().and_then(|text| {
-                let (ledger, entry) = text.split_once(':')?;
-                Some(Position::new(ledger.parse().ok()?, entry.parse().ok()?))
-            }),
-        };
+        let log_created_ms = fields.next()?.parse().ok()?;
+        let list_version = fields.next()?.parse().ok()?;
+        let last_sealed = fields.next().and_then(|text| {
+            let (ledger, entry) = text.split_once(':')?;
+            Some(Position::new(ledger.parse().ok()?, entry.parse().ok()?))
+        });
         let empty_ledgers = fields.next().unwrap_or_default().split('+');
+        let cluster = fields.next().unwrap_or_default();
+        let partitions = fields.next().unwrap_or_default();
+        let birth = Birth {
+            log_created_ms,
+            list_version,
+            last_sealed,
+            cluster: u32::from_str_radix(cluster, 16).ok(),
+            partitions: partitions.parse().unwrap_or(0),
+        };
         Some(Label {
             log,
             contents,
@@ -119,7 +140,15 @@ pub(crate) fn custom_metadata(
         .map_or_else(String::new, |last| last.to_string());
     let empty_ledgers = Vec::from_iter(empty_ledgers.iter().map(i64::to_string)).join("+");
     let (created, version) = (birth.log_created_ms, birth.list_version);
-    let fields = format!("{created}/{version}/{last_sealed}/{empty_ledgers}");
+    let cluster = birth
+        .cluster
+        .map_or_else(String::new, |tag| format!("{tag:x}"));
+    let partitions = match birth.partitions {
+        0 => String::new(),
+        count => count.to_string(),
+    };
+    let fields =
+        format!("{created}/{version}/{last_sealed}/{empty_ledgers}/{cluster}/{partitions}");
     pairs.push(("pulsar/birth", fields.trim_end_matches('/').to_owned()));
     Vec::from_iter(
         pairs

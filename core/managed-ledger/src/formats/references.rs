@@ -7,6 +7,9 @@ use crate::dropped_ledgers;
 use crate::open::restored;
 use std::collections::BTreeSet;
 
+/// The list property behind [`LedgerList::partitions`].
+pub(crate) const PARTITIONS_PROPERTY: &str = "hulse.partitions";
+
 impl LedgerList {
     /// The ledgers that hold the topic's messages, and so must exist.
     #[must_use]
@@ -36,6 +39,19 @@ impl LedgerList {
         if compacted::ledger_in(self, restored::PROPERTY).is_none() {
             compacted::set(self, restored::PROPERTY, Some(first.to_string()));
         }
+    }
+
+    /// The partition count of the log's topic when the log was first loaded, or 0 if none was recorded.
+    #[must_use]
+    pub fn partitions(&self) -> u32 {
+        let count = compacted::value_of(self, PARTITIONS_PROPERTY);
+        count.and_then(|count| count.parse().ok()).unwrap_or(0)
+    }
+
+    /// Records that count, for the labels of the log's ledgers.
+    pub fn set_partitions(&mut self, count: u32) {
+        let value = (count > 0).then(|| count.to_string());
+        compacted::set(self, PARTITIONS_PROPERTY, value);
     }
 
     /// Adds a ledger that is newer than all. The next load finds its end.

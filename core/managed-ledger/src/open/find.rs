@@ -16,9 +16,15 @@ pub(super) enum Found {
         stat: Stat,
         /// Its topic is closing or deleting.
         is_closed: bool,
+        /// The partition count of its topic, if the log is loaded for the first time. Otherwise 0.
+        partitions: u32,
     },
     /// The log may be created while these conditions hold.
-    Missing(Vec<Condition>),
+    Missing {
+        conditions: Vec<Condition>,
+        /// The partition count of its topic, or 0.
+        partitions: u32,
+    },
 }
 
 /// The part of Pulsar's `PartitionedTopicMetadata` that says which partitions exist.
@@ -51,12 +57,19 @@ pub(super) async fn find(
     let state = get(&stores, &topic, paths::topic_state(&topic), &mut conditions).await?;
     let state = state.and_then(|(value, _)| serde_json::from_slice::<TopicState>(&value).ok());
     let is_closed = state.is_some_and(|it| it.deletion.is_some());
+    // An expansion loads its partitions before it stores their count.
+    let mut partitions = state.and_then(|state| state.partitions).unwrap_or(0);
     match list {
         Some((value, stat)) => {
+            let is_first_load = value.is_empty() && topic.partition().is_some();
+            if is_first_load {
+                partitions = partitions.max(stored_count(&stores, &topic).await?);
+            }
             return Ok(Found::List {
                 value,
                 stat,
                 is_closed,
+                partitions: if is_first_load { partitions } else { 0 },
             });
         }
         None if is_closed => return Err(LogError::BeingDeleted(name())),
@@ -80,10 +93,28 @@ pub(super) async fn find(
         (Some(_), None) => None,
         (Some(index), Some((value, _))) => match Partitioned::decode(&path, &value)? {
             parent if parent.deleted => Some(LogError::BeingDeleted(name())),
-            parent => (index >= parent.partitions).then(|| LogError::NoSuchTopic(name())),
+            parent => {
+                partitions = partitions.max(parent.partitions);
+                (index >= parent.partitions).then(|| LogError::NoSuchTopic(name()))
+            }
         },
     };
-    error.map_or(Ok(Found::Missing(conditions)), Err)
+    let missing = Found::Missing {
+        conditions,
+        partitions,
+    };
+    error.map_or(Ok(missing), Err)
+}
+
+/// The stored partition count of a partition's topic. It is 0 if that node is missing or damaged.
+async fn stored_count(stores: &Stores, partition: &TopicName) -> Result<u32, LogError> {
+    let Ok(whole) = TopicName::parse(partition.base()) else {
+        return Ok(0);
+    };
+    let path = paths::partitioned(&whole);
+    let node = get(stores, partition, path.clone(), &mut Vec::new()).await?;
+    let parent = node.and_then(|(value, _)| Partitioned::decode(&path, &value).ok());
+    Ok(parent.map_or(0, |parent| parent.partitions))
 }
 
 /// Whether a partition may be created only as part of a partitioned topic. Call after finding none: a deletion

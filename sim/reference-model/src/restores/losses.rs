@@ -18,8 +18,8 @@ const LOST_WITH_BOOKIES: Known = Known::exception(
 /// What a restore may have lost. It must keep everything else.
 #[derive(Clone, Debug, Default)]
 pub struct RestoreLosses {
-    /// The logs that were created after the backup, and when.
-    pub newer_logs: Vec<(Log, Duration)>,
+    /// The topics that were created after the backup, and of which the bookies show no trace.
+    pub lost_topics: BTreeSet<usize>,
     /// The ledgers whose entries cannot all be found.
     pub ledgers: Vec<LostLedger>,
     /// When coordinators stored their state in the metadata store after the backup, and not in a ledger.

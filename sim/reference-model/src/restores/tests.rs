@@ -105,27 +105,17 @@ fn a_lost_ledger_excuses_only_its_own_messages() {
 }
 
 #[test]
-fn a_newer_partition_is_lost_alone() {
+fn a_newer_partition_keeps_its_messages() {
     let mut history = History::new(false);
-    let [old, new] = [0, 1].map(|index| Log {
-        partition: Some(index),
+    let new = Log {
+        partition: Some(1),
         ..SERVICE
-    });
+    };
     let backup = history.next().now();
-    let newer_logs = vec![(new, history.next().now())];
-    let kept = history.store(old, 1);
-    history.store(new, 2);
-    let change = history.roll_back(
-        0,
-        backup,
-        RestoreLosses {
-            newer_logs,
-            ..RestoreLosses::default()
-        },
-    );
+    let newer = history.store(new, 2);
+    let change = history.roll_back(0, backup, RestoreLosses::default());
     history.accept(change);
-    let later = history.store(new, 3);
-    assert_eq!(history.losses(), [(kept, None), (later, None)]);
+    assert_eq!(history.losses(), [(newer, None)]);
 }
 
 #[test]

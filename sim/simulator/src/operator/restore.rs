@@ -147,6 +147,16 @@ impl Backup {
                 delete_lost_schema(world, site, &topic, ledger.id.cast_signed()).await;
             }
         }
+        // The schema of a deleted topic is reported so if a bookie that cannot deny its ledger is lost.
+        for ledger in report["ledgers"].as_array().into_iter().flatten() {
+            let label = ledger["label"].as_str().unwrap_or_default();
+            if let (Some(topic), Some(id)) =
+                (label.strip_prefix("schemaId "), ledger["id"].as_i64())
+                && ledger["kind"] == "shortened"
+            {
+                delete_lost_schema(world, site, topic, id).await;
+            }
+        }
         dice::pause(2000).await;
         self.finish().await;
     }

@@ -82,6 +82,7 @@ fn all_enforced_policies_are_parsed() {
     };
     let expected = Policies {
         is_held: false,
+        is_restored: false,
         auto_topics: Some(AutoTopics {
             allowed: true,
             partitions: 3,

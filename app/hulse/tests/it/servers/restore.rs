@@ -247,3 +247,107 @@ fn a_newer_ledger_that_only_lost_bookies_had_is_named() {
         assert_eq!(report["mayLackNewerLedgers"], true);
     });
 }
+
+/// Sends the numbers to a topic, and acknowledges the first `acked` of its backlog on the subscription `s`.
+fn send_and_ack(broker: &Broker, topic: &str, numbers: Range<u64>, acked: usize) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = Client::connect(&broker.url).await.unwrap();
+        let consumer = client.consumer("s").topic(topic).subscribe().await.unwrap();
+        let producer = client.producer(topic).create().await.unwrap();
+        for number in numbers {
+            producer.message(number.to_string()).send().await.unwrap();
+        }
+        for _ in 0..acked {
+            consumer.ack(&consumer.receive().await.unwrap()).unwrap();
+        }
+        consumer.flush().await.unwrap();
+        client.close().await;
+    });
+}
+
+#[test]
+#[ignore = "needs ZooKeeper"]
+fn topics_partitions_and_subscriptions_that_are_newer_than_the_backup_are_kept() {
+    let mut store = Metadata::start(MetadataKind::ZooKeeper, 1).unwrap();
+    store.initialize().unwrap();
+    let mut bookie = spawn_bookie(&store, &["zkTimeout=4000"]);
+    let mut broker = spawn_broker(&store, &["metadataStoreSessionTimeoutMillis=4000"]);
+    wait_until_ready([&mut bookie, &mut broker.server]);
+    let address = broker.http.clone();
+    let call = |method, path: &str, body| {
+        let (status, text) = http(&address, method, &format!("/admin/v2/{path}"), body);
+        assert!(status < 300, "{method} {path}: {text}");
+        serde_json::from_str(&text).unwrap_or(Value::Null)
+    };
+    let topic = |name: &str| format!("persistent/pulsar/system/{name}");
+    call("PUT", &topic("grown/partitions"), "1");
+    call("PUT", &topic("grown/subscription/idle"), "");
+    call("PUT", &topic("merged/partitions"), "2");
+    for name in ["recreated", "split", "merged"] {
+        send_and_ack(&broker, &format!("pulsar/system/{name}"), 0..4, 1);
+    }
+    let backup = store.back_up(Path::new("")).unwrap();
+
+    call("PUT", "namespaces/pulsar/newer", "{}");
+    call("PUT", &topic("parts/partitions"), "5");
+    call("POST", &topic("grown/partitions"), "3");
+    for path in ["recreated", "split", "merged/partitions"] {
+        call("DELETE", &topic(&format!("{path}?force=true")), "");
+    }
+    call("PUT", &topic("split/partitions"), "2");
+    let written = [
+        "system/plain",
+        "newer/plain",
+        "system/parts-partition-1",
+        "system/grown-partition-1",
+        "system/recreated",
+        "system/split-partition-0",
+        "system/merged",
+    ];
+    for name in written {
+        send_and_ack(&broker, &format!("pulsar/{name}"), 10..20, 3);
+    }
+    broker.server.kill().unwrap();
+    bookie.kill().unwrap();
+
+    store.restore(Path::new(""), &backup).unwrap();
+    let run = |arguments: &[&str]| {
+        hulse(&[&["cluster"], arguments, &["--metadata-store", store.url()]].concat())
+    };
+    eventually(|| run(&["begin-restore"]).is_ok());
+    bookie.restart().unwrap();
+    let mut report = Err(String::new());
+    eventually(|| {
+        report = run(&["accept-restore", "--json"]);
+        report.is_ok()
+    });
+    let report: Value = serde_json::from_str(&report.unwrap()).unwrap();
+    assert_eq!(
+        report["newerTopics"].as_array().unwrap().len(),
+        7,
+        "{report}"
+    );
+    assert_eq!(report["missingNamespaces"], json!(["pulsar/newer"]));
+    broker.server.restart().unwrap();
+    wait_until_healthy(&broker.http);
+    call("PUT", "namespaces/pulsar/newer", "{}");
+
+    for (name, count) in [("parts", 5), ("grown", 3), ("split", 2), ("merged", 0)] {
+        let metadata = call("GET", &topic(&format!("{name}/partitions")), "");
+        assert_eq!(metadata["partitions"], count, "{name}");
+    }
+    let backlog = |name: &str, subscription: &str| {
+        let stats = call("GET", &topic(&format!("{name}/stats")), "");
+        stats["subscriptions"][subscription]["msgBacklog"].clone()
+    };
+    assert_eq!(backlog("grown-partition-1", "idle"), 10);
+    assert_eq!(backlog("grown-partition-2", "idle"), 0);
+    assert_eq!(backlog("parts-partition-4", "s"), 0);
+    for name in written {
+        let name = format!("pulsar/{name}");
+        let received = hulse(&["consume", &name, "-ss", "-n7", "--url", &broker.url]).unwrap();
+        let expected = (13..20).map(|number| number.to_string());
+        assert!(received.lines().eq(expected), "{name}: {received}");
+    }
+    run(&["check"]).unwrap();
+}

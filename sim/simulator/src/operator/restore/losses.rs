@@ -35,8 +35,10 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
             ledgers.extend(write.ledger().map(by_id));
             if write.is_creation
                 && let Some(log) = log_at(site.number, &write.path)
+                // An added partition shares the schema of the first.
+                && log.partition <= Some(0)
             {
-                losses.newer_logs.push((log, write.at));
+                losses.lost_topics.insert(log.topic);
             }
             if is_coordinator_state(write) {
                 losses.coordinator_writes.push(write.at);
@@ -80,6 +82,12 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
 /// the backup nor a kept ledger says where it ends. The report must then warn of such losses.
 pub fn add_report(losses: &mut RestoreLosses, report: &Value, site: &Site) {
     losses.next_ledger = report["nextLedgerId"].as_u64();
+    let kept_topics = report["newerTopics"].as_array().into_iter().flatten();
+    for name in kept_topics.filter_map(Value::as_str) {
+        if let Some(topic) = name.strip_prefix("persistent://").and_then(topic_named) {
+            losses.lost_topics.remove(&topic);
+        }
+    }
     let has = |list: &str, id: u64| {
         let mut listed = report[list].as_array().into_iter().flatten();
         listed.any(|ledger| ledger["id"] == id)
