@@ -6,10 +6,9 @@ use crate::stores::MetadataStores;
 use crate::{exit, server};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use hulse_auto_recovery::Store;
 use hulse_cluster::broker::MetadataSessions;
 use hulse_metadata_store::Expect;
-use hulse_model::paths::ledgers::ROOT;
+use hulse_metadata_store::MetadataClient;
 use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -56,14 +55,14 @@ async fn connect_and_run(arguments: &MetadataArguments) -> Result<Vec<String>, B
         ..StoreSettings::default()
     };
     let stores = MetadataStores::connect(&settings).await?;
-    let store = Store::new(stores.pulsar(), ROOT);
+    let store = MetadataClient::new(stores.pulsar());
     let result = execute(&store, arguments.operation, &arguments.path).await;
     stores.close().await;
     result
 }
 
 async fn execute(
-    store: &Store,
+    store: &MetadataClient,
     operation: Operation,
     path: &str,
 ) -> Result<Vec<String>, Box<dyn Error>> {
@@ -85,7 +84,10 @@ async fn execute(
 }
 
 /// The root and the mere parents of other keys count as empty keys, as in ZooKeeper's shell.
-async fn value(store: &Store, path: &str) -> Result<Option<Bytes>, hulse_auto_recovery::Error> {
+async fn value(
+    store: &MetadataClient,
+    path: &str,
+) -> Result<Option<Bytes>, hulse_metadata_store::MetadataError> {
     if path == "/" {
         return Ok(Some(Bytes::new()));
     }

@@ -74,7 +74,7 @@ impl Auditor {
 
     pub(crate) fn watch(&self) -> Result<Arc<Changes>, Error> {
         let store = &self.store;
-        store.watch(&[
+        store.changes(&[
             self.settings.election.path(store),
             writable_bookies(store.root()),
             store.recovery_path(switches::DISABLE),
@@ -333,6 +333,7 @@ impl LedgerCheck {
         }
         let value = [CHECK_TIME_TAG].into_iter().chain(varint::encode(now_ms()));
         let value = value.collect();
-        store.write(&path, value, Expect::Anything).await.map(drop)
+        store.write(&path, value, Expect::Anything).await?;
+        Ok(())
     }
 }

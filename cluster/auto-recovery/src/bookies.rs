@@ -225,7 +225,7 @@ async fn list(
     only: Option<&BTreeSet<String>>,
 ) -> Result<Vec<String>, Error> {
     let Some(ids) = only else {
-        return store.children(parent).await;
+        return Ok(store.children(parent).await?);
     };
     let paths = ids.iter().map(|id| format!("{parent}/{id}")).collect();
     let found = store.get_all(paths).await?;

@@ -32,7 +32,7 @@ impl Closer {
             ..hulse_bookkeeper_client::Settings::default()
         };
         let tls = settings.tls.as_ref();
-        let ledgers = hulse_bookkeeper_client::start_with_tls(store.metadata(), client, tls).await;
+        let ledgers = hulse_bookkeeper_client::start_with_tls(store.store(), client, tls).await;
         Ok(Closer {
             ledgers: ledgers.map_err(|error| Error::Failed(error.to_string()))?,
             client: Mutex::default(),

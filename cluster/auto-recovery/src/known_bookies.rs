@@ -34,7 +34,7 @@ impl KnownBookies {
             store.recovery_path(REBUILDING),
             store.pulsar_path(RACKS),
         ] {
-            store.metadata().watch(&prefix, stale.clone())?;
+            store.watch(&prefix, stale.clone())?;
         }
         Ok(KnownBookies {
             store: store.clone(),

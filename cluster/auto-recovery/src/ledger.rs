@@ -106,7 +106,7 @@ impl StoredLedger {
     /// Deletes the ledger. Returns false if it has changed.
     pub async fn delete(&self, store: &Store) -> Result<bool, Error> {
         let path = ledger_path_under(store.root(), self.id);
-        store.delete(&path, Expect::Version(self.version)).await
+        Ok(store.delete(&path, Expect::Version(self.version)).await?)
     }
 
     /// Whether the metadata is valid and says that the ledger is closed.
@@ -465,7 +465,8 @@ impl Ledger {
         let closed = metadata::closed(self.metadata.clone(), end.entries - 1, end.length);
         let path = ledger_path_under(store.root(), self.id);
         let written = store.write(&path, metadata::encode(&closed), Expect::Absent);
-        written.await.map(drop)
+        written.await?;
+        Ok(())
     }
 
     async fn update(&mut self, store: &Store, changed: LedgerMetadataFormat) -> Result<(), Error> {

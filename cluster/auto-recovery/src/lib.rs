@@ -32,8 +32,6 @@ mod settings;
 mod store;
 pub mod switches;
 mod team;
-#[cfg(any(test, feature = "test-store"))]
-pub mod test_store;
 mod worker;
 
 pub use election::Election;

@@ -88,7 +88,7 @@ impl Mark {
     /// Removes the mark, unless the ledger has been marked again. Returns whether it is gone.
     pub(crate) async fn remove(&self, store: &Store, ledger: i64) -> Result<bool, Error> {
         let (path, expect) = (mark_path(store, ledger), Expect::Version(self.version));
-        store.delete(&path, expect).await
+        Ok(store.delete(&path, expect).await?)
     }
 }
 
@@ -207,7 +207,7 @@ impl Locks {
             Err(error) => {
                 // The write may have taken effect.
                 self.release(ledger).await;
-                Err(error)
+                Err(error.into())
             }
         }
     }
@@ -216,7 +216,13 @@ impl Locks {
     pub async fn release(&self, ledger: i64) {
         loop {
             let result = match self.is_held(ledger).await {
-                Ok(true) => (self.store.delete(&self.path(ledger), Expect::Anything)).await,
+                Ok(true) => {
+                    let deleted = self
+                        .store
+                        .delete(&self.path(ledger), Expect::Anything)
+                        .await;
+                    deleted.map_err(Error::from)
+                }
                 other => other,
             };
             match result {

@@ -58,7 +58,7 @@ async fn of_metadata_store(store: &Store) -> Option<Problem> {
     let (path, expect) = (restore_path(store.root()), Expect::Version(1 << 30));
     let error = store.write(&path, Bytes::new(), expect).await.err()?;
     let message = match error {
-        Error::Metadata(hulse_metadata_store::MetadataError::Io(_, reason)) => reason,
+        hulse_metadata_store::MetadataError::Io(_, reason) => reason,
         error => error.to_string(),
     };
     Some(Problem::unwritable_store(message))

@@ -35,7 +35,8 @@ pub async fn record(store: &Store, id: &str) -> Result<(), Error> {
     marks::prepare(store).await?;
     let (path, started) = (bookies::rebuilding_path(store, id), marks::now_ms());
     let written = store.write(&path, started.to_string().into(), Expect::Anything);
-    written.await.map(drop)
+    written.await?;
+    Ok(())
 }
 
 /// Restores the ledgers of one bookie.
@@ -60,7 +61,8 @@ impl Rebuild {
             store: store.clone(),
             settings: settings.clone(),
             id: id.to_owned(),
-            changes: store.watch(&[writable_bookies(store.root()), restore_path(store.root())])?,
+            changes: store
+                .changes(&[writable_bookies(store.root()), restore_path(store.root())])?,
             repairers: Repairer::new(store, settings, Arc::clone(counters))
                 .await?
                 .split(),

@@ -34,8 +34,15 @@ pub async fn suspend(
     condition: Option<Condition>,
 ) -> Result<(), Error> {
     let (path, value) = (restore_path(store.root()), evidence.to_owned().into());
-    let put = store.put_if(&path, value, Expect::Absent, KeyKind::Persistent, condition);
-    put.await.map(drop)
+    let put = store.put_if(
+        &path,
+        value,
+        Expect::Absent,
+        KeyKind::Persistent,
+        Vec::from_iter(condition),
+    );
+    put.await?;
+    Ok(())
 }
 
 /// Takes an id from the generator, to see how far that is.
@@ -46,7 +53,7 @@ pub async fn take_ledger_id(store: &Store) -> Result<i64, Error> {
         .write(&generator, Bytes::new(), Expect::Absent)
         .await?;
     let (prefix, kind) = (format!("{generator}/ID-"), KeyKind::EphemeralSequential);
-    let put = store.put_if(&prefix, Bytes::new(), Expect::Absent, kind, None);
+    let put = store.put_if(&prefix, Bytes::new(), Expect::Absent, kind, Vec::new());
     let (path, _) = put.await?.unzip();
     let path = path.unwrap_or_default();
     let low = path

@@ -44,5 +44,6 @@ pub async fn delay(store: &Store) -> Result<Option<(Duration, i64)>, Error> {
 /// Sets that delay. With [`Expect::Absent`], an existing value stays.
 pub async fn set_delay(store: &Store, delay: Duration, expect: Expect) -> Result<(), Error> {
     let (path, value) = (store.recovery_path(DELAY), delay.as_secs().to_string());
-    store.write(&path, value.into(), expect).await.map(drop)
+    store.write(&path, value.into(), expect).await?;
+    Ok(())
 }

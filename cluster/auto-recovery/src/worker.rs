@@ -72,7 +72,7 @@ impl Worker {
     }
 
     pub(crate) fn watch(&self) -> Result<Arc<Changes>, Error> {
-        self.store.watch(&[
+        self.store.changes(&[
             self.store.recovery_path(switches::DISABLE),
             restore_path(self.store.root()),
             writable_bookies(self.store.root()),

@@ -195,7 +195,7 @@ impl Node {
             false => None,
         };
         let [writable, read_only] = registration::paths(store, id);
-        let changes = store.watch(&[restore_path(store.root()), writable, read_only])?;
+        let changes = store.changes(&[restore_path(store.root()), writable, read_only])?;
         witness.begin(&handle).await?;
         node.registration.begin().await?;
         (node.membership).spawn(Arc::clone(&witness).keep(handle.clone(), changes));

@@ -10,9 +10,8 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::ChangeFeed;
-use hulse_metadata_store::MetadataError;
+use hulse_metadata_store::{MetadataClient, MetadataError};
 use hulse_model::NamespaceName;
 use hulse_session::Principal;
 use rules::Permissions;

@@ -22,12 +22,11 @@ pub(crate) use lookup::answer_lookup;
 
 use crate::BrokerSettings;
 use crate::addresses::Urls;
-use crate::metadata::MetadataClient;
 use crate::start_error::StartError;
 use bytes::Bytes;
 use hulse_ledger_store::LedgerStore;
 use hulse_metadata_store::{
-    Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore,
+    Expect, KeyKind, MetadataClient, MetadataError, MetadataReply, MetadataRequest, MetadataStore,
 };
 use hulse_model::paths::{self, cluster::PRODUCER_NAME_COUNTER};
 use hulse_ownership::{BrokerAddress, ListenerUrls};

@@ -4,12 +4,11 @@
 //! `GROUP/TIME-BROKER-SESSION-CONSUMER`. Brokers that briefly disagree do no harm, because a consumer
 //! takes its partitions with Exclusive subscriptions.
 
-use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::{ChangeFeed, Changes};
 use crate::registry::SessionRegistry;
 use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession};
 use hulse_metadata_store::{
-    Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Watcher,
+    Expect, KeyKind, MetadataClient, MetadataError, MetadataReply, MetadataRequest, Watcher,
 };
 use hulse_model::paths::STREAM_CONSUMERS;
 use hulse_model::{ConsumerId, SessionId, TopicName, WallTime};

@@ -4,9 +4,8 @@
 use crate::BrokerSettings;
 use crate::components::{cache_bytes, topic_settings};
 use crate::context::BrokerContext;
-use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::Changes;
-use hulse_metadata_store::MetadataError;
+use hulse_metadata_store::{MetadataClient, MetadataError};
 use hulse_model::paths;
 use hulse_resources::ResourceRequest;
 use hulse_shard::ShardInput;

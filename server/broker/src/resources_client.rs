@@ -1,13 +1,12 @@
 //! Runs `hulse_resources` operations against the metadata store.
 
 use crate::context::BrokerContext;
-use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::ChangeFeed;
 use crate::metadata::topic_watch::TopicWatchManager;
 use hulse_events::{
     BrokerError, ErrorCode, SessionEvent, TOO_MANY_TOPICS, ToSession, TopicListRequest,
 };
-use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
+use hulse_metadata_store::{MetadataClient, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use hulse_model::{NamespaceName, SessionId, TopicName, paths};
 use hulse_resources::pattern::TopicPattern;
 use hulse_resources::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
@@ -165,7 +164,7 @@ impl ResourcesClient {
         let read = async {
             let paths = self.metadata.descendants(parent, 1).await?;
             let mut children = Vec::new();
-            for (path, value) in paths.iter().zip(self.metadata.get_all(&paths).await) {
+            for (path, value) in paths.iter().zip(self.metadata.get_each(&paths).await) {
                 let name = path.rsplit('/').next().unwrap_or_default();
                 children.push((name.to_owned(), value?.unwrap_or_default()));
             }

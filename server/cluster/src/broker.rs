@@ -73,7 +73,7 @@ pub async fn start<F: Future<Output = ()>>(
         hulse_bookkeeper_client::start_with_tls(Arc::clone(&bookkeeper), client, tls.as_ref())
             .await?;
     let store = Store::new(Arc::clone(&bookkeeper), root);
-    let changes = store.watch(&[restore_path(root)])?;
+    let changes = store.changes(&[restore_path(root)])?;
     let evidence = restore::evidence(&store).await?;
     if let Some(evidence) = &evidence {
         tracing::error!("{RESTORE_PENDING} ({evidence})");

@@ -40,7 +40,9 @@ pub async fn obstacle_to_bookie(store: &Store) -> Result<Option<String>, Error> 
 pub async fn obstacle_to_writes(store: &Store) -> Result<Option<String>, Error> {
     let impossible = Expect::Version(-1);
     let probe = store.write("/hulse", bytes::Bytes::new(), impossible).await;
-    probe.map_or_else(passing, |_| Ok(None))
+    probe
+        .map_err(Error::from)
+        .map_or_else(passing, |_| Ok(None))
 }
 
 fn passing(error: Error) -> Result<Option<String>, Error> {

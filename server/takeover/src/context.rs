@@ -8,6 +8,7 @@ use hulse_broker::handle::topic_settings;
 use hulse_broker::{BrokerSettings, dynamic_configuration};
 use hulse_events::Policies;
 use hulse_ledger_store::LedgerStore;
+use hulse_metadata_store::MetadataClient;
 use hulse_metadata_store::MetadataStore;
 use hulse_model::ledger::Quorum;
 use hulse_model::{WallTime, paths};
@@ -65,7 +66,7 @@ impl LedgerStores {
 
 /// A cluster on which commands run.
 pub struct Takeover {
-    pub(crate) metadata: Store,
+    pub(crate) metadata: MetadataClient,
     pub(crate) ledgers: Ledgers,
     pub(crate) settings: Settings,
     on_event: RefCell<Box<dyn FnMut(Event)>>,
@@ -82,7 +83,7 @@ impl Takeover {
         mut settings: Settings,
         mut on_event: Box<dyn FnMut(Event)>,
     ) -> Result<Takeover> {
-        let metadata = Store::new(pulsar, paths::ledgers::ROOT);
+        let metadata = MetadataClient::new(pulsar);
         let cluster = &settings.broker.cluster;
         anyhow::ensure!(
             metadata.get(&paths::cluster(cluster)).await?.is_some(),

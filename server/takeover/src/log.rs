@@ -7,11 +7,11 @@ use crate::ledgers::Written;
 use crate::report::FindingKind;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use hulse_auto_recovery::Store;
 use hulse_cursor::{Cursor, EntryRanges, PositionSet};
 use hulse_events::StoredEntry;
 use hulse_managed_ledger::Settings;
 use hulse_managed_ledger::formats::ledger_list::{LedgerList, ListedLedger};
+use hulse_metadata_store::MetadataClient;
 use hulse_model::{Position, paths};
 use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
@@ -28,7 +28,7 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    pub async fn read(store: &Store, path: &str) -> Result<Nodes> {
+    pub async fn read(store: &MetadataClient, path: &str) -> Result<Nodes> {
         let (list, leaves) = tokio::try_join!(store.get(path), store.children(path))?;
         let values = store
             .get_all(

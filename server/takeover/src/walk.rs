@@ -12,11 +12,11 @@ use crate::report::Summary;
 use crate::{expiry, policies, schemas};
 use anyhow::{Context, Error, Result, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use hulse_auto_recovery::Store;
 use hulse_events::Policies;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::transactions::TxnId;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
+use hulse_metadata_store::MetadataClient;
 use hulse_model::name::url_decode;
 use hulse_model::{NamespaceName, TopicName, paths};
 use hulse_resources::{enforced, is_system_topic};
@@ -78,7 +78,7 @@ pub(crate) async fn run(pass: &Pass<'_>, writer: Writer, summary: &mut Summary) 
 }
 
 /// The `tenant/namespace` of each node that is two levels below `root`.
-pub(crate) async fn namespaces_below(store: &Store, root: &str) -> Result<Vec<String>> {
+pub(crate) async fn namespaces_below(store: &MetadataClient, root: &str) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for tenant in store.children(root).await? {
         all.extend(
@@ -120,7 +120,7 @@ pub(crate) async fn check_all_converted(cluster: &Takeover) -> Result<()> {
 }
 
 impl Walk<'_> {
-    fn store(&self) -> &Store {
+    fn store(&self) -> &MetadataClient {
         &self.pass.cluster.metadata
     }
 

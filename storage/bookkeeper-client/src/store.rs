@@ -4,12 +4,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 
 use hulse_ledger_store::{LedgerClient, LedgerRequest, LedgerStore, ReplicationStats, ReplySink};
-use hulse_metadata_store::{MetadataReply, MetadataRequest, MetadataStore, SessionState, Watcher};
+use hulse_metadata_store::{MetadataClient, MetadataReply, MetadataStore, SessionState, Watcher};
 use hulse_model::paths::ledgers;
 use hulse_quorum::Settings;
 use hulse_util::tls::{ClientSettings, Connector};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 
 use crate::driver::{Driver, Shared, cost_of_appends};
 use crate::inbox::{Message, Ping, lock};
@@ -50,9 +49,12 @@ pub async fn start_with_tls(
     let tls = tls.map(Connector::new).transpose();
     let tls = tls.map_err(|error| StartError(error.to_string()))?;
     settings.check().map_err(StartError)?;
-    check_layout(&*metadata, &settings.ledgers_root)
-        .await
-        .map_err(StartError)?;
+    check_layout(
+        &MetadataClient::new(Arc::clone(&metadata)),
+        &settings.ledgers_root,
+    )
+    .await
+    .map_err(StartError)?;
     let drivers = Arc::new(Drivers::default());
     for prefix in settings.watched_prefixes() {
         let watched = metadata.watch(&prefix, Arc::<Drivers>::clone(&drivers));
@@ -73,20 +75,9 @@ pub async fn start_with_tls(
 ///
 /// # Errors
 /// The layout is another one, or the metadata store fails.
-pub async fn check_layout(metadata: &dyn MetadataStore, root: &str) -> Result<(), String> {
+pub async fn check_layout(metadata: &MetadataClient, root: &str) -> Result<(), String> {
     let path = ledgers::layout(root);
-    let (sender, receiver) = oneshot::channel();
-    let get = MetadataRequest::Get {
-        op_id: 0,
-        path: path.clone(),
-    };
-    metadata.submit(
-        vec![get],
-        Box::new(|mut replies| _ = sender.send(replies.pop())),
-    );
-    let Ok(Some(MetadataReply::Got { result, .. })) = receiver.await else {
-        return Err("the metadata store is closed".to_owned());
-    };
+    let result = metadata.get(&path).await;
     let Some((value, _)) = result.map_err(|error| error.to_string())? else {
         return Ok(());
     };

@@ -1,3 +1,4 @@
+use crate::Store;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,7 +85,7 @@ async fn a_failed_listing_is_not_taken_for_an_empty_one() {
 async fn one_candidate_wins_and_another_follows_it() {
     for election in [Election::Votes, Election::LeaderKey] {
         let cluster = Cluster::start(0).await;
-        let [(first, session), (second, _)] = [(); 2].map(|()| cluster.keys.connect());
+        let [(first, session), (second, _)] = [(); 2].map(|()| Store::in_memory(&cluster.keys));
         let (a, b) = (&mut Vec::new(), &mut Vec::new());
         let mut writes = Vec::new();
         for _ in 0..2 {
@@ -127,7 +128,7 @@ async fn several_services_repair_one_loss_after_another() {
     cluster.write_open(7, &[(&[0, 1], 20)]);
     let mut services = Vec::new();
     for id in ["b2", "b3"] {
-        let (store, counters) = (cluster.keys.connect().0, Arc::default());
+        let (store, counters) = (Store::in_memory(&cluster.keys).0, Arc::default());
         let started = AutoRecovery::start(&store, &cluster.settings, id, &counters).await;
         services.push(started.unwrap());
     }

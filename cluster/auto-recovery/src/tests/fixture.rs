@@ -18,9 +18,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::lane::Attempt;
-use crate::test_store::TestStore;
 use crate::worker::Worker;
 use crate::{Error, Settings, Store, marks};
+use hulse_metadata_store::SharedStore;
 
 const PASSWORD: &[u8] = b"secret";
 
@@ -36,7 +36,7 @@ pub struct TestBookie {
 
 /// The bookies are named `b0`, `b1` and so on.
 pub struct Cluster {
-    pub keys: TestStore,
+    pub keys: SharedStore,
     pub store: Store,
     pub settings: Settings,
     bookies: Vec<(Address, Arc<Mutex<TestBookie>>)>,
@@ -58,9 +58,9 @@ fn names(bookies: &[usize]) -> Vec<String> {
 
 impl Cluster {
     pub async fn start(count: usize) -> Cluster {
-        let keys = TestStore::default();
+        let keys = SharedStore::default();
         let mut cluster = Cluster {
-            store: keys.connect().0,
+            store: Store::in_memory(&keys).0,
             keys,
             settings: Settings {
                 settling_time: Duration::ZERO,

@@ -1,5 +1,6 @@
 //! The audit and repair of racks, and what the brokers' policy forbids.
 
+use crate::Store;
 use hulse_model::ledger::Quorum;
 
 use super::fixture::{Cluster, wait_until};
@@ -32,7 +33,7 @@ async fn copies_return_to_a_rack_that_was_down() {
     set_racks(&cluster, &["east", "east", "west"]);
     cluster.write_closed(1, &[(&[0, 2], 10)]);
     cluster.write_open(2, &[(&[1, 2], 10)]);
-    let (store, counters) = (cluster.keys.connect().0, std::sync::Arc::default());
+    let (store, counters) = (Store::in_memory(&cluster.keys).0, std::sync::Arc::default());
     let _service = AutoRecovery::start(&store, &cluster.settings, "b0", &counters).await;
     let names_west = |ledger| cluster.ensembles(ledger).contains("b2");
     cluster.destroy(2);

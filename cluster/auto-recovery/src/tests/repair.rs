@@ -1,3 +1,4 @@
+use crate::Store;
 use std::time::{Duration, Instant};
 
 use hulse_bookkeeper_wire::{Request, Status, metadata};
@@ -122,7 +123,7 @@ async fn a_bookie_that_leaves_during_the_copy_replaces_none() {
 #[tokio::test]
 async fn a_locked_ledger_is_left_alone_until_the_holder_dies() {
     let cluster = with_lost_bookie(3).await;
-    let (other, session) = cluster.keys.connect();
+    let (other, session) = Store::in_memory(&cluster.keys);
     assert_eq!(Locks::new(&other, "other").acquire(1).await, Ok(true));
     assert!(matches!(cluster.attempt(1).await, Ok(Attempt::Later(_))));
     assert!(cluster.entries(2, 1).is_empty());

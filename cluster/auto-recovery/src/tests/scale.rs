@@ -1,5 +1,6 @@
 //! What every process does must not grow with the cluster.
 
+use crate::Store;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ async fn a_health_check_asks_only_as_many_bookies_as_a_write_needs_unless_one_fa
 #[tokio::test]
 async fn a_loser_of_the_election_reads_only_its_vote_and_the_one_before() {
     let cluster = Cluster::start(0).await;
-    let sessions = [(); 3].map(|()| cluster.keys.connect());
+    let sessions = [(); 3].map(|()| Store::in_memory(&cluster.keys));
     let mut queues = [(); 3].map(|()| Vec::new());
     let mut wins = async |index: usize| {
         let (store, id) = (&sessions[index].0, format!("b{index}"));

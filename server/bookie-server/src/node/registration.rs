@@ -63,7 +63,7 @@ impl Registration {
             cookie: Arc::clone(cookie),
             handle: handle.clone(),
             status: Arc::clone(status),
-            changes: store.watch(&[&paths[..], &others].concat())?,
+            changes: store.changes(&[&paths[..], &others].concat())?,
             address: settings.address.clone(),
             identity: identity.to_owned(),
             runs_auto_recovery: settings.runs_auto_recovery,

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hulse_auto_recovery::restore::{self, Loss};
-use hulse_auto_recovery::test_store::TestStore;
 use hulse_auto_recovery::{Store, decommission, marks, rebuild};
 use hulse_bookkeeper_client::BookieConnection;
 use hulse_bookkeeper_wire::registration::Address;
 use hulse_bookkeeper_wire::{
     DigestType, Digester, EntryHeader, MasterKey, Request, Status, metadata,
 };
+use hulse_metadata_store::SharedStore;
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers::ledger_path;
 use hulse_util::tls::ServerSettings;
@@ -29,7 +29,7 @@ use crate::Settings;
 const PERIOD: Duration = Duration::from_millis(10);
 
 struct Cluster {
-    keys: TestStore,
+    keys: SharedStore,
     store: Store,
     directory: TempDir,
     recovery: hulse_auto_recovery::Settings,
@@ -65,10 +65,10 @@ async fn wait_until(mut is_done: impl AsyncFnMut() -> bool) {
 
 impl Cluster {
     fn new() -> Cluster {
-        let keys = TestStore::default();
+        let keys = SharedStore::default();
         keys.set("/ledgers/INSTANCEID", Some("first".into()));
         Cluster {
-            store: keys.connect().0,
+            store: Store::in_memory(&keys).0,
             keys,
             directory: TempDir::new().unwrap(),
             tls: None,
@@ -115,7 +115,7 @@ impl Cluster {
             runs_auto_recovery: id == "worker",
             recovery: self.recovery.clone(),
         };
-        let (store, session) = self.keys.connect();
+        let (store, session) = Store::in_memory(&self.keys);
         let node = Node::start(&store, settings, listener, Some(http_listener)).await;
         Ok(Bookie {
             node: node.map_err(|error| error.to_string())?,
@@ -193,7 +193,7 @@ impl Bookie {
     }
 
     /// Ends as in a crash: the store learns nothing until the session has expired.
-    async fn kill(mut self, keys: &TestStore) {
+    async fn kill(mut self, keys: &SharedStore) {
         self.node.membership.shutdown().await;
         self.node.tasks.shutdown().await;
         self.node.server.shutdown().await;

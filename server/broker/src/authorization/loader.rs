@@ -4,9 +4,9 @@
 use super::AuthorizationService;
 use super::rules::Permissions;
 use crate::metadata::change_feed::Changes;
-use crate::metadata::{MetadataClient, READ_ATTEMPTS};
 use bytes::Bytes;
-use hulse_metadata_store::{MetadataError, SessionState, Watcher};
+use hulse_metadata_store::client::READ_ATTEMPTS;
+use hulse_metadata_store::{MetadataClient, MetadataError, SessionState, Watcher};
 use hulse_model::paths::POLICIES;
 use hulse_resources::grants;
 use serde::de::DeserializeOwned;

@@ -223,12 +223,12 @@ async fn sessions_are_checked_again_only_if_permissions_have_changed() {
 async fn unreadable_permissions_deny_until_they_are_read() {
     let fixture = Fixture::start(false).await;
     for path in [NAMESPACE, TENANT] {
-        fixture.store.set_unreadable(&[path]);
+        fixture.store.keys.fail_paths(&[path]);
         let path = path.to_owned();
-        fixture.store.notify(&MetadataReply::Changed { path });
+        fixture.store.keys.notify(&MetadataReply::Changed { path });
         assert!(fixture.settle().await);
         assert!(matches!(fixture.may_write(), Err(Denial::Unavailable(_))));
-        fixture.store.set_unreadable(&[]);
+        fixture.store.keys.fail_paths(&[]);
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(fixture.may_write(), Ok(()));
     }
@@ -243,15 +243,18 @@ async fn unreadable_permissions_deny_until_they_are_read() {
 #[tokio::test(start_paused = true)]
 async fn a_lost_session_denies_until_everything_is_read_again() {
     let (fixture, a) = (Fixture::start(false).await, topic("a"));
-    fixture.store.notify(&MetadataReply::SessionLost);
+    fixture.store.keys.notify(&MetadataReply::SessionLost);
     assert!(fixture.settle().await);
     assert_eq!(fixture.allowed(Access::Produce(&a)), "root");
     fixture.store.write_unnoticed(NAMESPACE, None);
-    fixture.store.set_unreadable(&["/admin/policies"]);
-    fixture.store.notify(&MetadataReply::SessionEstablished);
+    fixture.store.keys.fail_paths(&["/admin/policies"]);
+    fixture
+        .store
+        .keys
+        .notify(&MetadataReply::SessionEstablished);
     fixture.settle().await;
     assert_eq!(fixture.allowed(Access::Produce(&a)), "root");
-    fixture.store.set_unreadable(&[]);
+    fixture.store.keys.fail_paths(&[]);
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(fixture.allowed(Access::Produce(&a)), "root admin");
 }

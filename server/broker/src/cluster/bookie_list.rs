@@ -1,7 +1,6 @@
 //! The bookies that BookKeeper's metadata store knows.
 
-use crate::metadata::MetadataClient;
-use hulse_metadata_store::{MetadataError, MetadataStore};
+use hulse_metadata_store::{MetadataClient, MetadataError, MetadataStore};
 use std::sync::Arc;
 
 /// Lists the bookies of a cluster.

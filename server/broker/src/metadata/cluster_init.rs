@@ -1,10 +1,9 @@
 //! Initializes the metadata of a new cluster with the keys that Apache Pulsar's
 //! `initialize-cluster-metadata` writes for brokers and bookies. Running it again changes nothing.
 
-use super::MetadataClient;
 use super::compatibility::{IncompatibleCluster, MARKER, check_name};
 use super::initial::{DEFAULT_NAMESPACES, create_missing, namespace, tenant};
-use hulse_metadata_store::{Expect, MetadataError, MetadataStore};
+use hulse_metadata_store::{Expect, MetadataClient, MetadataError, MetadataStore};
 use hulse_model::paths::{self, ledgers};
 use serde_json::Value;
 use std::sync::Arc;
@@ -122,7 +121,8 @@ async fn add_to_list(
         return Ok(());
     }
     clusters.push(cluster.into());
-    (metadata.put(path, value.to_string(), Expect::Version(stat.version))).await
+    let (value, expect) = (value.to_string().into(), Expect::Version(stat.version));
+    metadata.write_or_fail(path, value, expect).await
 }
 
 #[cfg(test)]

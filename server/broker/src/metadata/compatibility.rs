@@ -7,8 +7,7 @@
 //! "bookkeeperInstance": "...", "cluster": "..."}`. Older markers lack the name, and their instance
 //! is null if the broker came before BookKeeper's metadata.
 
-use super::MetadataClient;
-use hulse_metadata_store::{Expect, MetadataError, MetadataStore};
+use hulse_metadata_store::{Expect, MetadataClient, MetadataError, MetadataStore};
 use hulse_model::paths;
 use hulse_resources::takeover::Phase;
 use serde_json::{Value, json};
@@ -115,7 +114,7 @@ async fn check_topics(metadata: &MetadataClient) -> Result<(), IncompatibleClust
     let cursors: Vec<String> = (namespaces.iter())
         .map(|namespace| format!("{namespace}/{JAVA_CURSOR}"))
         .collect();
-    for (path, cursor) in cursors.iter().zip(metadata.get_all(&cursors).await) {
+    for (path, cursor) in cursors.iter().zip(metadata.get_each(&cursors).await) {
         if cursor?.is_some() {
             return Err(IncompatibleCluster::JavaTopic(path.clone()));
         }
@@ -138,9 +137,9 @@ async fn check_takeover(metadata: &MetadataClient) -> Result<bool, IncompatibleC
     let mut state = parse(&value);
     state["phase"] = json!(Phase::Held);
     metadata
-        .put(
+        .write_or_fail(
             paths::TAKEOVER,
-            state.to_string(),
+            state.to_string().into(),
             Expect::Version(stat.version),
         )
         .await?;
@@ -235,7 +234,9 @@ async fn mark(
     let mut new = old.clone();
     (new["bookkeeperInstance"], new["cluster"]) = (instance.clone(), cluster.into());
     if new != old {
-        metadata.put(MARKER, new.to_string(), expect).await?;
+        metadata
+            .write_or_fail(MARKER, new.to_string().into(), expect)
+            .await?;
     }
     Ok(())
 }
@@ -256,7 +257,7 @@ async fn may_have_ledgers(metadata: &MetadataClient) -> Result<bool, MetadataErr
 
 async fn check_brokers(metadata: &MetadataClient) -> Result<(), IncompatibleCluster> {
     let brokers = metadata.descendants("/loadbalance/brokers", 1).await?;
-    for (path, report) in brokers.iter().zip(metadata.get_all(&brokers).await) {
+    for (path, report) in brokers.iter().zip(metadata.get_each(&brokers).await) {
         if report?.is_some_and(|report| parse(&report)["implementation"] != "hulse") {
             return Err(IncompatibleCluster::JavaBroker(path.clone()));
         }

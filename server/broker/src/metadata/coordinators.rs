@@ -1,9 +1,8 @@
 //! Creates the partitioned topic of the transaction coordinators.
 
-use super::MetadataClient;
 use super::initial::{create_missing, namespace, tenant};
 use hulse_events::transactions::COORDINATOR_TOPIC;
-use hulse_metadata_store::{Expect, MetadataError};
+use hulse_metadata_store::{Expect, MetadataClient, MetadataError};
 use hulse_model::{TopicName, paths};
 use serde_json::{Map, Value, json};
 
@@ -53,9 +52,9 @@ pub async fn grow_to(
         return Ok(());
     }
     metadata
-        .put(
+        .write_or_fail(
             &path,
-            Value::from(record).to_string(),
+            Value::from(record).to_string().into(),
             Expect::Version(stat.version),
         )
         .await

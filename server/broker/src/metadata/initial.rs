@@ -3,11 +3,12 @@
 //! Each key is written only if absent, which completes an interrupted first start and preserves
 //! later changes.
 
-use super::MetadataClient;
 use crate::BrokerSettings;
 use crate::addresses::Urls;
 use bytes::Bytes;
-use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
+use hulse_metadata_store::{
+    Expect, KeyKind, MetadataClient, MetadataError, MetadataReply, MetadataRequest,
+};
 use hulse_model::{Bundles, paths};
 use hulse_util::credentials::Credentials;
 use serde_json::{Value, json};

@@ -4,12 +4,11 @@
 //! Policies that cannot be read or parsed are not treated as unset, because the default retention
 //! deletes acknowledged data. Their topics keep all data until a later read succeeds.
 
-use super::MetadataClient;
 use super::change_feed::{ChangeFeed, Changes};
 use crate::BrokerSettings;
 use crate::threads::shard_inbox::ShardInbox;
 use bytes::Bytes;
-use hulse_metadata_store::MetadataError;
+use hulse_metadata_store::{MetadataClient, MetadataError};
 use hulse_model::paths;
 use hulse_resources::enforced;
 use hulse_shard::ShardInput;

@@ -3,11 +3,10 @@
 //! A watch in the store reports every write of a ledger list or a cursor, by any broker. So a namespace
 //! is watched only once a client has asked for it.
 
-use super::MetadataClient;
 use super::change_feed::{ChangeFeed, Changes};
 use crate::registry::SessionRegistry;
 use hulse_events::{BrokerError, SessionEvent, ToSession};
-use hulse_metadata_store::{SessionState, Watcher};
+use hulse_metadata_store::{MetadataClient, SessionState, Watcher};
 use hulse_model::{NamespaceName, SessionId, paths};
 use hulse_resources::Watchers;
 use std::collections::BTreeSet;
@@ -158,7 +157,7 @@ impl TopicWatchManager {
             paths::topic_of_log(path).is_some_and(|topic| watched.contains(topic.namespace()))
         };
         let changed: Vec<String> = changes.paths.into_iter().filter(is_watched).collect();
-        let nodes = metadata.get_all(&changed).await;
+        let nodes = metadata.get_each(&changed).await;
         let mut watchers = self.lock();
         for (path, node) in changed.into_iter().zip(nodes) {
             match (paths::topic_of_log(&path), node) {

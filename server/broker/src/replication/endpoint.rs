@@ -1,11 +1,10 @@
 //! Where a remote is and how to authenticate to it: from its cluster record, or `hulse.edge.*`.
 
-use crate::metadata::MetadataClient;
 use crate::{BrokerSettings, StartError};
 use bytes::Bytes;
 use hulse_connection::{is_tls, parse_service_url, split_hosts};
 use hulse_events::replication::EDGE_REMOTE;
-use hulse_metadata_store::{SessionState, Watcher};
+use hulse_metadata_store::{MetadataClient, SessionState, Watcher};
 use hulse_model::paths;
 use hulse_util::credentials::{Credentials, Secret};
 use hulse_util::tls::{ClientSettings, Connector};

@@ -1,8 +1,9 @@
 use super::*;
-use hulse_auto_recovery::test_store::TestStore;
+use hulse_auto_recovery::Store;
 use hulse_bookkeeper_wire::{DigestType, metadata};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::{LedgerList, ListedLedger};
+use hulse_metadata_store::SharedStore;
 use hulse_model::WallTime;
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers::ledger_path;
@@ -10,8 +11,8 @@ use hulse_model::paths::ledgers::ledger_path;
 const TOPIC: &str = "/managed-ledgers/t/n/persistent/topic";
 
 /// A topic with the ledgers 5 and, for its cursor, 6. Nothing lists the other five.
-fn cluster() -> TestStore {
-    let keys = TestStore::default();
+fn cluster() -> SharedStore {
+    let keys = SharedStore::default();
     let list = LedgerList {
         ledgers: vec![ListedLedger::open(5)],
         created_ms: 1000,
@@ -52,8 +53,8 @@ fn cluster() -> TestStore {
 }
 
 /// The ledgers that are left after each of two scans.
-async fn left(keys: &TestStore) -> Vec<Vec<i64>> {
-    let (store, mut suspects, mut left) = (keys.connect().0, Vec::new(), Vec::new());
+async fn left(keys: &SharedStore) -> Vec<Vec<i64>> {
+    let (store, mut suspects, mut left) = (Store::in_memory(&keys).0, Vec::new(), Vec::new());
     for _ in 0..2 {
         suspects = collect([&store, &store], &Settings::default(), &suspects)
             .await

@@ -171,7 +171,7 @@ async fn a_bookie_ends_when_a_clone_has_taken_over() {
     a.node.membership.shutdown().await;
     cluster.keys.expire(a.session);
     let clone = cluster.start("a", "clone").await.unwrap();
-    let changes = cluster.store.watch(&[]).unwrap();
+    let changes = cluster.store.changes(&[]).unwrap();
     let handle = a.node.server.handle();
     handle.context().changed.notify_one();
     (a.node.membership).spawn(std::sync::Arc::clone(&a.node.witness).keep(handle, changes));

@@ -134,7 +134,7 @@ async fn another_bookkeeper_instance_or_a_newer_format_is_refused() {
 #[tokio::test]
 async fn unreadable_metadata_is_refused() {
     let (store, _) = initialized();
-    store.set_unreadable(&["/managed-ledgers"]);
+    store.keys.fail_paths(&["/managed-ledgers"]);
     assert!(check(&store).await.contains("cannot read"));
 }
 

@@ -1,7 +1,6 @@
-use crate::metadata::MetadataClient;
 use crate::metadata::initial::{ClusterUrls, initialize};
 use crate::metadata::test_store::TestStore;
-use hulse_metadata_store::{MetadataReply, MetadataRequest};
+use hulse_metadata_store::{MetadataClient, MetadataReply, MetadataRequest};
 use serde_json::Value;
 
 fn urls() -> ClusterUrls {

@@ -24,7 +24,9 @@ fn ttl(seconds: u64) -> Policies {
     }
 }
 
-async fn start(metadata: &crate::metadata::MetadataClient) -> (Arc<ChangeFeed>, Arc<ShardInbox>) {
+async fn start(
+    metadata: &hulse_metadata_store::MetadataClient,
+) -> (Arc<ChangeFeed>, Arc<ShardInbox>) {
     let inbox = Arc::new(ShardInbox::default());
     let settings = BrokerSettings::default();
     let feed = PolicyNotifier::start(metadata, &settings, vec![Arc::clone(&inbox)]);
@@ -80,10 +82,10 @@ async fn changes_missed_without_a_session_are_reloaded() {
     store.write(NAMESPACE, Some(TTL_7));
     let (feed, inbox) = start(&metadata).await;
     queued(&inbox);
-    store.notify(&MetadataReply::SessionLost);
+    store.keys.notify(&MetadataReply::SessionLost);
     store.write_unnoticed(NAMESPACE, None);
     store.write_unnoticed("/admin/policies/t/other", Some(TTL_7));
-    store.notify(&MetadataReply::SessionEstablished);
+    store.keys.notify(&MetadataReply::SessionEstablished);
     feed.settled().await;
     let queued = queued(&inbox);
     assert_eq!(queued["t/n"], Policies::default());
@@ -95,12 +97,12 @@ async fn unreadable_policies_keep_all_data_until_they_are_read() {
     let (store, metadata) = TestStore::start();
     store.write(NAMESPACE, Some(TTL_7));
     store.write(TOPIC, Some("{\"local\":"));
-    store.set_unreadable(&[NAMESPACE]);
+    store.keys.fail_paths(&[NAMESPACE]);
     let (_, inbox) = start(&metadata).await;
     let first = queued(&inbox);
     assert_eq!(first["t/n"], keep_all_data());
     assert_eq!(first["persistent://t/n/x"], keep_all_data());
-    store.set_unreadable(&[]);
+    store.keys.fail_paths(&[]);
     // The clock is paused, so this only runs the retry timer.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(queued(&inbox)["t/n"], ttl(7));
@@ -110,7 +112,7 @@ async fn unreadable_policies_keep_all_data_until_they_are_read() {
 async fn a_failed_listing_stops_the_start() {
     let (store, metadata) = TestStore::start();
     store.write(NAMESPACE, Some(TTL_7));
-    store.set_unreadable(&["/admin/policies/t"]);
+    store.keys.fail_paths(&["/admin/policies/t"]);
     let started = PolicyNotifier::start(&metadata, &BrokerSettings::default(), Vec::new()).await;
     assert!(started.is_err());
 }

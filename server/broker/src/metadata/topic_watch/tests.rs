@@ -55,20 +55,20 @@ async fn changes_missed_without_a_session_are_reported() {
     let (store, mut mailbox) = watch().await;
     store.write_unnoticed(NEW, Some(""));
     store.write_unnoticed(OLD, None);
-    store.notify(&MetadataReply::SessionEstablished);
+    store.keys.notify(&MetadataReply::SessionEstablished);
     assert_old_was_replaced_by_new(&mut mailbox).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_reads_are_repeated() {
     let (store, mut mailbox) = watch().await;
-    store.set_unreadable(&[NEW, OLD]);
+    store.keys.fail_paths(&[NEW, OLD]);
     store.write(NEW, Some(""));
     store.write(OLD, None);
     // The clock is paused, so this only runs a few retries.
     tokio::time::sleep(std::time::Duration::from_millis(3500)).await;
     assert!(mailbox.is_empty());
-    store.set_unreadable(&[]);
+    store.keys.fail_paths(&[]);
     assert_old_was_replaced_by_new(&mut mailbox).await;
 }
 

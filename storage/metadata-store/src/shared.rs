@@ -1,16 +1,12 @@
-//! A metadata store in memory that several sessions share.
+//! A metadata store in memory that several sessions share, for tests of async code. It replies at once.
 
-use std::sync::{Arc, Mutex, MutexGuard};
-
-use bytes::Bytes;
-use hulse_metadata_store::{
+use crate::{
     Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore, OnReplies, Tree,
     Watcher, WatcherList,
 };
+use bytes::Bytes;
 use hulse_model::WallTime;
-use hulse_model::paths::ledgers::ROOT;
-
-use crate::Store;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Default)]
 struct State {
@@ -18,6 +14,7 @@ struct State {
     watchers: WatcherList,
     sessions: u64,
     failing_prefix: Option<String>,
+    failing_paths: Vec<String>,
     /// The path of every put and delete, successful or not.
     writes: Vec<String>,
     /// The path of every read of a key.
@@ -26,20 +23,20 @@ struct State {
 
 /// The store. Clones share it.
 #[derive(Clone, Default)]
-pub struct TestStore(Arc<Mutex<State>>);
+pub struct SharedStore(Arc<Mutex<State>>);
 
-impl TestStore {
+impl SharedStore {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no test has panicked")
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens a session, and returns it with its number.
     #[must_use]
-    pub fn connect(&self) -> (Store, u64) {
+    pub fn connect(&self) -> (Arc<dyn MetadataStore>, u64) {
         let mut state = self.state();
         state.sessions += 1;
         let session = Arc::new(Session(self.clone(), state.sessions));
-        (Store::new(session, ROOT), state.sessions)
+        (session, state.sessions)
     }
 
     /// Deletes a session's ephemeral keys. The session remains usable, like a new one.
@@ -55,15 +52,37 @@ impl TestStore {
         self.state().failing_prefix = prefix.map(str::to_owned);
     }
 
+    /// Makes the requests for exactly these paths time out.
+    pub fn fail_paths(&self, paths: &[&str]) {
+        self.state().failing_paths = paths.iter().map(|path| (*path).to_owned()).collect();
+    }
+
+    /// Tells the watchers of a change or of a session's state.
+    pub fn notify(&self, notification: &MetadataReply) {
+        self.state().watchers.notify(notification);
+    }
+
+    /// Reads or changes the keys without telling any watcher.
+    pub fn with_keys<T>(&self, access: impl FnOnce(&mut Tree) -> T) -> T {
+        access(&mut self.state().tree)
+    }
+
     /// The value of a key.
     #[must_use]
     pub fn get(&self, path: &str) -> Option<Bytes> {
-        let found = self.state().tree.get(path).expect("a valid path");
-        found.map(|(value, _)| value)
+        let found = self.state().tree.get(path);
+        found.ok().flatten().map(|(value, _)| value)
     }
 
     /// Writes a key, or deletes it.
     pub fn set(&self, path: &str, value: Option<Bytes>) {
+        if let Some(path) = self.set_unnoticed(path, value) {
+            self.notify(&MetadataReply::Changed { path });
+        }
+    }
+
+    /// Like `set`, but tells no watcher. Returns the path if it has changed.
+    pub fn set_unnoticed(&self, path: &str, value: Option<Bytes>) -> Option<String> {
         let (op_id, path, expect) = (0, path.to_owned(), Expect::Anything);
         let request = match value {
             Some(value) => MetadataRequest::Put {
@@ -79,7 +98,8 @@ impl TestStore {
                 expect,
             },
         };
-        self.apply(&request, 0);
+        let (_, changed) = self.state().tree.apply(&request, 0, WallTime(0));
+        changed
     }
 
     /// The number of puts and deletes so far for paths with this prefix, successful or not.
@@ -113,7 +133,12 @@ impl TestStore {
     fn apply(&self, request: &MetadataRequest, session: u64) -> MetadataReply {
         let mut state = self.state();
         let failing = state.failing_prefix.as_deref();
-        if failing.is_some_and(|prefix| request.path().starts_with(prefix)) {
+        if failing.is_some_and(|prefix| request.path().starts_with(prefix))
+            || state
+                .failing_paths
+                .iter()
+                .any(|path| path == request.path())
+        {
             return request.failed(MetadataError::Timeout(request.path().to_owned()));
         }
         if matches!(
@@ -133,7 +158,7 @@ impl TestStore {
     }
 }
 
-struct Session(TestStore, u64);
+struct Session(SharedStore, u64);
 
 impl MetadataStore for Session {
     fn submit(&self, requests: Vec<MetadataRequest>, on_replies: OnReplies) {
