@@ -16,7 +16,7 @@ mod transaction_calls;
 mod transactions;
 
 pub(crate) use forwarding::{Answer, FORWARDED_PATH, Forwarded};
-pub(crate) use metadata::PartitionedTopicMetadata;
+pub(crate) use metadata::{PartitionedTopicMetadata, decode_stored};
 pub(crate) use topic_requests::PostedMessage;
 pub(crate) use topics::Partitions;
 

@@ -122,6 +122,7 @@ mod prelude {
     pub(super) use crate::authorization::Permission::*;
     pub(super) use crate::authorization::TopicOperation as TopicOp;
     pub(super) use crate::facade::BrokerFacade;
+    pub(super) use crate::facade::decode_stored;
     pub(super) use crate::http::caller::Caller;
     pub(super) use crate::http::error::{ApiError, ApiResult};
     pub(super) use crate::http::extract::*;
@@ -131,7 +132,6 @@ mod prelude {
     pub(super) use crate::ownership::RunsOn::*;
     pub(super) use axum::Json;
     pub(super) use axum::response::{IntoResponse, Response};
-    pub(super) use hulse_resources::ResourceRequest;
     pub(super) use serde::{Deserialize, Serialize};
 
     use axum::http::Method;

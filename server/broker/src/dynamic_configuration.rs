@@ -7,7 +7,7 @@ use crate::context::BrokerContext;
 use crate::metadata::change_feed::Changes;
 use hulse_metadata_store::{MetadataClient, MetadataError};
 use hulse_model::paths;
-use hulse_resources::ResourceRequest;
+use hulse_resources::{ResourceOp, dynamic_configuration};
 use hulse_shard::ShardInput;
 use hulse_util::credentials::Credentials;
 use serde_json::Value;
@@ -141,7 +141,7 @@ pub(crate) async fn start(broker: Arc<BrokerContext>, stored: &Value) -> Result<
 async fn reload(broker: &BrokerContext) -> Changes {
     let stored = match broker
         .resources
-        .request(ResourceRequest::DynamicConfiguration)
+        .run(ResourceOp::read(dynamic_configuration::get))
         .await
     {
         Ok(stored) => stored,

@@ -6,11 +6,12 @@ use crate::metadata::topic_watch::TopicWatchManager;
 use hulse_events::{
     BrokerError, ErrorCode, SessionEvent, TOO_MANY_TOPICS, ToSession, TopicListRequest,
 };
-use hulse_metadata_store::{MetadataClient, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
+use hulse_metadata_store::{
+    Expect, KeyKind, MetadataClient, MetadataError, MetadataReply, MetadataRequest,
+};
 use hulse_model::{NamespaceName, SessionId, TopicName, paths};
 use hulse_resources::pattern::TopicPattern;
-use hulse_resources::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
-use serde_json::Value;
+use hulse_resources::{ResourceError, ResourceErrorKind, ResourceOp, Response, Step, topics};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -101,13 +102,13 @@ impl ResourcesClient {
         self.default_topics_max.store(max as u64, Ordering::Relaxed);
     }
 
-    /// Runs a request to completion. Policies that it changed are queued for every shard before it
+    /// Runs an operation to completion. Policies that it changed are queued for every shard before it
     /// returns.
-    pub async fn request(&self, request: ResourceRequest) -> Result<Value, ResourceError> {
+    pub async fn run<T: Response>(&self, operation: ResourceOp<'_, T>) -> Result<T, ResourceError> {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
-        let mut operation = ResourceOp::new(request)
-            .with_default_topics_max(self.default_topics_max.load(Ordering::Relaxed));
+        let mut operation =
+            operation.with_default_topics_max(self.default_topics_max.load(Ordering::Relaxed));
         let mut replies = Vec::new();
         loop {
             match operation.advance(replies) {
@@ -209,23 +210,17 @@ impl ResourcesClient {
         partitions: u32,
         max: u32,
     ) -> Result<u32, BrokerError> {
-        let request = ResourceRequest::AutoCreatePartitioned {
-            topic,
-            partitions,
-            limit: max,
-        };
-        let count = self.request(request).await.map_err(|error| {
+        let create = ResourceOp::change(|view| {
+            topics::auto_create_partitioned(view, &topic, partitions, max)
+        });
+        self.run(create).await.map_err(|error| {
             let code = match error.kind {
                 ResourceErrorKind::NotFound => ErrorCode::TopicNotFound,
                 _ if error.message == TOO_MANY_TOPICS => ErrorCode::NotAllowedError,
                 _ => ErrorCode::MetadataError,
             };
             BrokerError::new(code, error.message)
-        })?;
-        Ok(count
-            .as_u64()
-            .and_then(|count| u32::try_from(count).ok())
-            .unwrap_or(0))
+        })
     }
 
     /// Parses the request's pattern and registers its watcher, if any. Registration is synchronous
@@ -330,16 +325,10 @@ impl ResourcesClient {
             names = listed.map_err(metadata_error)?;
         }
         if request.persistent {
-            let listed = self.request(ResourceRequest::Topics {
-                namespace: request.namespace,
-                with_system_topics: false,
-                must_exist: false,
-            });
-            let listed = listed
-                .await
-                .map_err(|error| metadata_error(error.message))?;
-            let listed = listed.as_array().into_iter().flatten();
-            names.extend(listed.filter_map(Value::as_str).map(str::to_owned));
+            let list =
+                ResourceOp::read(|view| topics::list(view, &request.namespace, false, false));
+            let listed = self.run(list).await;
+            names.extend(listed.map_err(|error| metadata_error(error.message))?);
         }
         Ok(names)
     }

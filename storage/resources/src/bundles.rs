@@ -36,7 +36,8 @@ pub(crate) fn parse(policies: &Value, kind: ResourceErrorKind) -> Result<Bundles
     }
 }
 
-pub(crate) fn split(view: &mut View, bundle: &Bundle, at: &[u32]) -> Result<Outcome, Halt> {
+/// Adds boundaries inside a bundle. Only for a standalone broker: ownership is not updated.
+pub fn split(view: &mut View, bundle: &Bundle, at: &[u32]) -> Result<Outcome, Halt> {
     let (mut policies, _) = policies::stored(view, &bundle.namespace)?;
     apply_local(view, &bundle.namespace, &mut policies)?;
     let before = parse(&policies, ResourceErrorKind::Storage)?;

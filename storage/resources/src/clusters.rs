@@ -3,18 +3,20 @@
 use crate::paths::{CLUSTERS, cluster as path_of, cluster_policies, is_valid_name};
 use crate::placement;
 use crate::policies::put_field;
-use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject};
 use bytes::Bytes;
 use hulse_metadata_store::{Condition, Expect};
 use serde_json::{Value, json};
 
-pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
-    respond(view.children(CLUSTERS)?)
+/// The names of all clusters.
+pub fn list(view: &mut View) -> Result<Vec<String>, Halt> {
+    view.children(CLUSTERS)
 }
 
-pub(crate) fn get(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
+/// A cluster's `ClusterData`.
+pub fn get(view: &mut View, cluster: &str) -> Result<Value, Halt> {
     match node_of(view, cluster)? {
-        Some((data, _)) => respond(with_defaults(data)),
+        Some((data, _)) => Ok(with_defaults(data)),
         None => reject(ResourceErrorKind::NotFound, "Cluster does not exist"),
     }
 }
@@ -32,7 +34,8 @@ fn with_defaults(data: Value) -> Value {
     merged
 }
 
-pub(crate) fn put(
+/// Creates or updates a cluster.
+pub fn put(
     view: &mut View,
     cluster: &str,
     data: &Value,
@@ -57,7 +60,8 @@ pub(crate) fn put(
     }
 }
 
-pub(crate) fn set_peers(
+/// Sets the peers of a cluster, which must exist; `None` removes the list.
+pub fn set_peers(
     view: &mut View,
     cluster: &str,
     peers: Option<&[String]>,
@@ -85,21 +89,18 @@ pub(crate) fn set_peers(
 }
 
 /// Whether the cluster has migrated, and where to.
-pub(crate) fn migration(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
+pub fn migration(view: &mut View, cluster: &str) -> Result<Value, Halt> {
     if node_of(view, cluster)?.is_some()
         && let Some((policies, _)) = view.json(&cluster_policies(cluster))?
     {
-        return respond(policies);
+        return Ok(policies);
     }
     // Pulsar returns the same error for an existing cluster without policies.
     reject(ResourceErrorKind::NotFound, "Cluster does not exist")
 }
 
-pub(crate) fn set_migration(
-    view: &mut View,
-    cluster: &str,
-    policies: &Value,
-) -> Result<Outcome, Halt> {
+/// Sets a cluster's migration state (`ClusterPolicies`).
+pub fn set_migration(view: &mut View, cluster: &str, policies: &Value) -> Result<Outcome, Halt> {
     if node_of(view, cluster)?.is_none() {
         return reject(ResourceErrorKind::NotFound, "Cluster does not exist");
     }
@@ -111,7 +112,8 @@ pub(crate) fn set_migration(
     }])
 }
 
-pub(crate) fn delete(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
+/// Deletes a cluster that no tenant may use.
+pub fn delete(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
     let path = path_of(cluster);
     let node = match is_valid_name(cluster) {
         true => view.node(&path)?,

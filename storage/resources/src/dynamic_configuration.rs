@@ -2,7 +2,7 @@
 
 use crate::paths::DYNAMIC_CONFIGURATION as PATH;
 use crate::policies::put_field;
-use crate::view::{Halt, Outcome, View, Write, change, respond};
+use crate::view::{Halt, Outcome, View, Write, change};
 use serde_json::{Value, json};
 
 fn stored(view: &mut View) -> Result<(Value, Option<i64>), Halt> {
@@ -13,11 +13,13 @@ fn stored(view: &mut View) -> Result<(Value, Option<i64>), Halt> {
     })
 }
 
-pub(crate) fn get(view: &mut View) -> Result<Outcome, Halt> {
-    respond(stored(view)?.0)
+/// All keys, as an object of strings.
+pub fn get(view: &mut View) -> Result<Value, Halt> {
+    Ok(stored(view)?.0)
 }
 
-pub(crate) fn set(view: &mut View, key: &str, value: Option<&str>) -> Result<Outcome, Halt> {
+/// Sets a key; `None` removes it.
+pub fn set(view: &mut View, key: &str, value: Option<&str>) -> Result<Outcome, Halt> {
     let (mut all, version) = stored(view)?;
     put_field(&mut all, key, json!(value));
     let (path, value) = (PATH.to_owned(), all.to_string().into());

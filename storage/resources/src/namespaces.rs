@@ -5,21 +5,23 @@ use crate::paths::{self, partitioned_of};
 use crate::policies;
 use crate::tenants;
 use crate::topic_policies;
-use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject};
 use hulse_metadata_store::{Condition, Expect};
 use hulse_model::{Bundles, Domain, NamespaceName};
 use serde_json::{Value, json};
 
-pub(crate) fn list(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
+/// The namespaces of a tenant, as `tenant/namespace`.
+pub fn list(view: &mut View, tenant: &str) -> Result<Vec<String>, Halt> {
     if tenants::find(view, tenant)?.is_none() {
         return reject(ResourceErrorKind::NotFound, "Tenant not found");
     }
     let names = view.children(&paths::tenant(tenant))?;
     let names = names.iter().map(|name| format!("{tenant}/{name}"));
-    respond(names.collect::<Vec<String>>())
+    Ok(names.collect())
 }
 
-pub(crate) fn create(
+/// Creates a namespace with the given policies, or else the defaults.
+pub fn create(
     view: &mut View,
     namespace: &NamespaceName,
     given: Option<&Value>,
@@ -105,7 +107,8 @@ fn is_empty(list: Option<&Value>) -> bool {
     list.and_then(Value::as_array).is_none_or(Vec::is_empty)
 }
 
-pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
+/// Removes a namespace without topics.
+pub fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
     let path = paths::policies(namespace);
     let Some((_, version)) = view.node(&path)? else {
         return reject(
@@ -138,10 +141,7 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
 }
 
 /// Fails if the namespace has topics. Returns the conditions under which it still has none.
-pub(crate) fn check_empty(
-    view: &mut View,
-    namespace: &NamespaceName,
-) -> Result<Vec<Condition>, Halt> {
+pub fn check_empty(view: &mut View, namespace: &NamespaceName) -> Result<Vec<Condition>, Halt> {
     let parents = [
         partitioned_of(namespace, Domain::Persistent),
         partitioned_of(namespace, Domain::NonPersistent),

@@ -2,20 +2,21 @@
 
 use crate::paths;
 use crate::topics::require_partitioned;
-use crate::view::{Halt, Outcome, View, Write, change, respond};
+use crate::view::{Halt, Outcome, View, Write, change};
 use bytes::Bytes;
 use hulse_model::TopicName;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 const FIELD: &str = "properties";
 
-pub(crate) fn properties(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// The properties, if any were ever set.
+pub fn properties(view: &mut View, topic: &TopicName) -> Result<Option<Map<String, Value>>, Halt> {
     let found = require_partitioned(view, topic)?;
-    respond(found.record.get(FIELD).cloned().unwrap_or(Value::Null))
+    Ok(found.record.get(FIELD).and_then(Value::as_object).cloned())
 }
 
 /// Sets properties; `None` removes one.
-pub(crate) fn change_properties(
+pub fn change_properties(
     view: &mut View,
     topic: &TopicName,
     changes: &[(String, Option<String>)],
@@ -23,7 +24,7 @@ pub(crate) fn change_properties(
     let mut found = require_partitioned(view, topic)?;
     let stored = found.record.get(FIELD).and_then(Value::as_object);
     if stored.is_none() && changes.iter().all(|(_, value)| value.is_none()) {
-        return respond(Value::Null);
+        return change(Vec::new());
     }
     let mut stored = stored.cloned().unwrap_or_default();
     for (key, value) in changes {

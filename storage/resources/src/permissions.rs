@@ -1,6 +1,6 @@
 //! Namespace, topic and subscription permissions, stored in the namespace's policies.
 
-use crate::view::{Halt, Outcome, ResourceErrorKind, View, reject, respond};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, change, reject};
 use crate::{paths, policies};
 use hulse_model::{NamespaceName, TopicName};
 use serde_json::{Map, Value};
@@ -31,12 +31,13 @@ const ACTIONS: [&str; 6] = [
     "sources",
 ];
 
+/// The permitted actions by role, for a namespace or one of its topics.
 /// A topic's permissions include those of its namespace.
-pub(crate) fn list(
+pub fn list(
     view: &mut View,
     namespace: &NamespaceName,
     topic: Option<&str>,
-) -> Result<Outcome, Halt> {
+) -> Result<Value, Halt> {
     let (stored, _) = policies::stored(view, namespace)?;
     let all = stored.get(FIELD);
     let of_namespace = all.and_then(|all| all.get(NAMESPACE));
@@ -50,10 +51,11 @@ pub(crate) fn list(
             roles.insert(role, sorted(both.collect()));
         }
     }
-    respond(Value::Object(roles))
+    Ok(Value::Object(roles))
 }
 
-pub(crate) fn set(
+/// Sets a role's actions on a namespace or one of its topics; null revokes them.
+pub fn set(
     view: &mut View,
     namespace: &NamespaceName,
     topic: Option<&str>,
@@ -92,7 +94,8 @@ fn while_open<'a>(
     Ok(outcome)
 }
 
-pub(crate) fn set_on_topics(
+/// Sets the actions of roles on topics of one namespace, all or none. No actions revoke.
+pub fn set_on_topics(
     view: &mut View,
     namespace: &NamespaceName,
     grants: &[TopicGrant],
@@ -111,8 +114,9 @@ pub(crate) fn set_on_topics(
     while_open(view, granted.map(|it| &it.topic), outcome)
 }
 
+/// Revokes all permissions on a topic and its partitions.
 /// Writes nothing if there is no such grant, or the namespace is missing or unreadable.
-pub(crate) fn delete_topic(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+pub fn delete_topic(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let node = view.node(&paths::policies(topic.namespace()))?;
     let stored: Option<Value> = node.and_then(|(value, _)| serde_json::from_slice(&value).ok());
     let all = stored.as_ref().and_then(|stored| stored.get(FIELD));
@@ -121,7 +125,7 @@ pub(crate) fn delete_topic(view: &mut View, topic: &TopicName) -> Result<Outcome
         .keys()
         .any(is_deleted)
     {
-        return respond(Value::Null);
+        return change(Vec::new());
     }
     update(view, topic.namespace(), TOPICS, |topics| {
         topics.retain(|name, _| !is_deleted(name));
@@ -129,7 +133,8 @@ pub(crate) fn delete_topic(view: &mut View, topic: &TopicName) -> Result<Outcome
     })
 }
 
-pub(crate) fn set_subscription_roles(
+/// Replaces the roles that may use the subscriptions of this name in a namespace.
+pub fn set_subscription_roles(
     view: &mut View,
     namespace: &NamespaceName,
     subscription: &str,
@@ -141,7 +146,8 @@ pub(crate) fn set_subscription_roles(
     })
 }
 
-pub(crate) fn remove_subscription_role(
+/// Removes one of those roles.
+pub fn remove_subscription_role(
     view: &mut View,
     namespace: &NamespaceName,
     subscription: &str,

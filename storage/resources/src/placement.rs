@@ -1,9 +1,11 @@
 //! The metadata that decides where bundles and ledgers are placed: namespace isolation policies,
 //! failure domains, anti-affinity groups, resource quotas and the racks of bookies.
+//!
+//! Callers validate the values. Setting `None` deletes one.
 
 use crate::policies::{self, put_field};
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
-use crate::{ResourceRequest, bundles, clusters, paths};
+use crate::{bundles, clusters, paths};
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value, json};
 
@@ -19,118 +21,11 @@ const GROUP: &str = "antiAffinityGroup";
 /// The bookie groups in the local policies.
 const BOOKIE_AFFINITY: &str = "bookieAffinityGroup";
 
-/// A request for placement metadata. The caller validates the values; `None` deletes one.
-#[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's doc explains its fields")]
-pub enum PlacementRequest {
-    /// A cluster's isolation policies by name.
-    IsolationPolicies { cluster: String },
-    /// Sets an isolation policy. Returns the previous one, or null.
-    SetIsolationPolicy {
-        cluster: String,
-        name: String,
-        policy: Option<Value>,
-    },
-    /// A cluster's failure domains by name.
-    FailureDomains { cluster: String },
-    /// One failure domain.
-    FailureDomain { cluster: String, name: String },
-    /// Sets a failure domain. A broker can be in only one.
-    SetFailureDomain {
-        cluster: String,
-        name: String,
-        domain: Option<Value>,
-    },
-    /// A namespace's anti-affinity group, or null.
-    AntiAffinityGroup { namespace: NamespaceName },
-    /// Sets a namespace's anti-affinity group.
-    SetAntiAffinityGroup {
-        namespace: NamespaceName,
-        group: Option<String>,
-    },
-    /// A tenant's namespaces in an anti-affinity group.
-    AntiAffinityNamespaces {
-        cluster: String,
-        tenant: String,
-        group: String,
-    },
-    /// A namespace's `BookieAffinityGroupData`, or null.
-    BookieAffinity { namespace: NamespaceName },
-    /// Sets it; null removes it.
-    SetBookieAffinity {
-        namespace: NamespaceName,
-        groups: Value,
-    },
-    /// The resource quota at `path`, else the default quota, else null.
-    Quota { path: String },
-    /// Sets the resource quota at `path`.
-    SetQuota { path: String, quota: Option<Value> },
-    /// Pulsar's `BookieInfo` by group and bookie.
-    Racks,
-    /// Sets a bookie's group and `BookieInfo`. Returns whether it had them before.
-    SetRack {
-        bookie: String,
-        rack: Option<(String, Value)>,
-    },
-}
-
-impl From<PlacementRequest> for ResourceRequest {
-    fn from(request: PlacementRequest) -> ResourceRequest {
-        ResourceRequest::Placement(request)
-    }
-}
-
-pub(crate) fn evaluate(request: &PlacementRequest, view: &mut View) -> Result<Outcome, Halt> {
-    match request {
-        PlacementRequest::IsolationPolicies { cluster } => isolation_policies(view, cluster),
-        PlacementRequest::SetIsolationPolicy {
-            cluster,
-            name,
-            policy,
-        } => set_isolation_policy(view, cluster, name, policy.as_ref()),
-        PlacementRequest::FailureDomains { cluster } => respond(failure_domains(view, cluster)?),
-        PlacementRequest::FailureDomain { cluster, name } => failure_domain(view, cluster, name),
-        PlacementRequest::SetFailureDomain {
-            cluster,
-            name,
-            domain,
-        } => set_failure_domain(view, cluster, name, domain.as_ref()),
-        PlacementRequest::AntiAffinityGroup { namespace } => respond(group_of(view, namespace)?),
-        PlacementRequest::SetAntiAffinityGroup { namespace, group } => {
-            set_group(view, namespace, group.as_deref())
-        }
-        PlacementRequest::AntiAffinityNamespaces {
-            cluster,
-            tenant,
-            group,
-        } => group_members(view, cluster, tenant, group),
-        PlacementRequest::BookieAffinity { namespace } => {
-            policies::stored(view, namespace)?;
-            match view.json(&paths::local_policies(namespace))? {
-                Some((local, _)) => respond(local.get(BOOKIE_AFFINITY).cloned()),
-                None => reject(
-                    ResourceErrorKind::NotFound,
-                    "Namespace local-policies does not exist",
-                ),
-            }
-        }
-        PlacementRequest::SetBookieAffinity { namespace, groups } => change(vec![set_local(
-            view,
-            namespace,
-            BOOKIE_AFFINITY,
-            groups.clone(),
-        )?]),
-        PlacementRequest::Quota { path } => quota(view, path),
-        PlacementRequest::SetQuota { path, quota } => set_quota(view, path, quota.as_ref()),
-        PlacementRequest::Racks => respond(object(view, paths::ledgers::RACKS)?),
-        PlacementRequest::SetRack { bookie, rack } => set_rack(view, bookie, rack.as_ref()),
-    }
-}
-
-fn isolation_policies(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
+/// A cluster's isolation policies by name.
+pub fn isolation_policies(view: &mut View, cluster: &str) -> Result<Value, Halt> {
     check_cluster(view, cluster)?;
     match view.json(&paths::isolation_policies(cluster))? {
-        Some((policies, _)) => respond(policies),
+        Some((policies, _)) => Ok(policies),
         None => reject(
             ResourceErrorKind::NotFound,
             format!("NamespaceIsolationPolicies for cluster {cluster} does not exist"),
@@ -138,12 +33,13 @@ fn isolation_policies(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
     }
 }
 
-fn set_isolation_policy(
+/// Sets an isolation policy, and responds with the previous one.
+pub fn set_isolation_policy(
     view: &mut View,
     cluster: &str,
     name: &str,
     policy: Option<&Value>,
-) -> Result<Outcome, Halt> {
+) -> Result<Outcome<Option<Value>>, Halt> {
     check_cluster(view, cluster)?;
     let path = paths::isolation_policies(cluster);
     let mut policies = object(view, &path)?;
@@ -151,13 +47,11 @@ fn set_isolation_policy(
     policies.extend(policy.map(|policy| (name.to_owned(), policy.clone())));
     let mut write = store(view, path, &policies.into())?;
     write.only_if.push(view.unchanged(paths::cluster(cluster))?);
-    Ok(Outcome {
-        response: previous.unwrap_or_default(),
-        ..change(vec![write])?
-    })
+    Ok(change(vec![write])?.with_response(previous))
 }
 
-fn failure_domains(view: &mut View, cluster: &str) -> Result<Map<String, Value>, Halt> {
+/// A cluster's failure domains by name.
+pub fn failure_domains(view: &mut View, cluster: &str) -> Result<Map<String, Value>, Halt> {
     let mut domains = Map::new();
     if paths::is_valid_name(cluster) {
         for name in view.children(&paths::failure_domains(cluster))? {
@@ -168,10 +62,11 @@ fn failure_domains(view: &mut View, cluster: &str) -> Result<Map<String, Value>,
     Ok(domains)
 }
 
-fn failure_domain(view: &mut View, cluster: &str, name: &str) -> Result<Outcome, Halt> {
+/// One failure domain.
+pub fn failure_domain(view: &mut View, cluster: &str, name: &str) -> Result<Value, Halt> {
     check_cluster(view, cluster)?;
     match failure_domains(view, cluster)?.remove(name) {
-        Some(domain) => respond(domain),
+        Some(domain) => Ok(domain),
         None => reject(
             ResourceErrorKind::NotFound,
             format!("Domain {name} for cluster {cluster} does not exist"),
@@ -179,7 +74,8 @@ fn failure_domain(view: &mut View, cluster: &str, name: &str) -> Result<Outcome,
     }
 }
 
-fn set_failure_domain(
+/// Sets a failure domain. A broker can be in only one.
+pub fn set_failure_domain(
     view: &mut View,
     cluster: &str,
     name: &str,
@@ -215,7 +111,8 @@ fn brokers_of(domain: &Value) -> Vec<&str> {
     brokers.filter_map(Value::as_str).collect()
 }
 
-fn group_of(view: &mut View, namespace: &NamespaceName) -> Result<Option<String>, Halt> {
+/// A namespace's anti-affinity group.
+pub fn group_of(view: &mut View, namespace: &NamespaceName) -> Result<Option<String>, Halt> {
     let (policies, _) = policies::stored(view, namespace)?;
     let local = object(view, &paths::local_policies(namespace))?;
     let groups = [local.get(LOCAL_GROUP), policies.get(GROUP)];
@@ -223,7 +120,8 @@ fn group_of(view: &mut View, namespace: &NamespaceName) -> Result<Option<String>
     Ok(group.map(str::to_owned))
 }
 
-fn set_group(
+/// Sets a namespace's anti-affinity group.
+pub fn set_group(
     view: &mut View,
     namespace: &NamespaceName,
     group: Option<&str>,
@@ -234,6 +132,27 @@ fn set_group(
     let local = set_local(view, namespace, LOCAL_GROUP, group.into())?;
     outcome.writes.insert(0, local);
     Ok(outcome)
+}
+
+/// A namespace's `BookieAffinityGroupData`.
+pub fn bookie_affinity(view: &mut View, namespace: &NamespaceName) -> Result<Option<Value>, Halt> {
+    policies::stored(view, namespace)?;
+    let Some((local, _)) = view.json(&paths::local_policies(namespace))? else {
+        let text = "Namespace local-policies does not exist";
+        return reject(ResourceErrorKind::NotFound, text);
+    };
+    let groups = local.get(BOOKIE_AFFINITY);
+    Ok(groups.filter(|groups| !groups.is_null()).cloned())
+}
+
+/// Sets a namespace's `BookieAffinityGroupData`; null removes it.
+pub fn set_bookie_affinity(
+    view: &mut View,
+    namespace: &NamespaceName,
+    groups: &Value,
+) -> Result<Outcome, Halt> {
+    let write = set_local(view, namespace, BOOKIE_AFFINITY, groups.clone())?;
+    change(vec![write])
 }
 
 /// The write that sets a field of a namespace's local policies.
@@ -256,12 +175,13 @@ fn set_local(
     Ok(write)
 }
 
-fn group_members(
+/// A tenant's namespaces in an anti-affinity group.
+pub fn group_members(
     view: &mut View,
     cluster: &str,
     tenant: &str,
     group: &str,
-) -> Result<Outcome, Halt> {
+) -> Result<Vec<String>, Halt> {
     check_cluster(view, cluster)?;
     let mut members = Vec::new();
     if paths::is_valid_name(tenant) {
@@ -278,30 +198,38 @@ fn group_members(
             }
         }
     }
-    respond(members)
+    Ok(members)
 }
 
-fn quota(view: &mut View, path: &str) -> Result<Outcome, Halt> {
+/// The resource quota at `path`, or else the default quota.
+pub fn quota(view: &mut View, path: &str) -> Result<Option<Value>, Halt> {
     for path in [path, paths::DEFAULT_RESOURCE_QUOTA] {
         if let Some((quota, _)) = view.json(path)? {
-            return respond(quota);
+            return Ok(Some(quota));
         }
     }
-    respond(Value::Null)
+    Ok(None)
 }
 
-fn set_quota(view: &mut View, path: &str, quota: Option<&Value>) -> Result<Outcome, Halt> {
+/// Sets the resource quota at `path`.
+pub fn set_quota(view: &mut View, path: &str, quota: Option<&Value>) -> Result<Outcome, Halt> {
     match quota {
         Some(quota) => change(vec![store(view, path.to_owned(), quota)?]),
         None => delete(view, path.to_owned(), format!("path {path} not found.")),
     }
 }
 
-fn set_rack(
+/// Pulsar's `BookieInfo` by group and bookie.
+pub fn racks(view: &mut View) -> Result<Map<String, Value>, Halt> {
+    object(view, paths::ledgers::RACKS)
+}
+
+/// Sets a bookie's group and `BookieInfo`. Responds whether it had them before.
+pub fn set_rack(
     view: &mut View,
     bookie: &str,
     rack: Option<&(String, Value)>,
-) -> Result<Outcome, Halt> {
+) -> Result<Outcome<bool>, Halt> {
     let mut groups = object(view, paths::ledgers::RACKS)?;
     let mut existed = false;
     groups.retain(|_, bookies| {
@@ -317,10 +245,7 @@ fn set_rack(
         return respond(false);
     }
     let write = store(view, paths::ledgers::RACKS.to_owned(), &groups.into())?;
-    Ok(Outcome {
-        response: existed.into(),
-        ..change(vec![write])?
-    })
+    Ok(change(vec![write])?.with_response(existed))
 }
 
 /// The nodes to delete with a cluster. Fails if it has isolation policies.

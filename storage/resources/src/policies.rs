@@ -1,6 +1,6 @@
 //! Namespace policies: stored as given, and returned with Pulsar's defaults for unset fields.
 
-use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject};
 use crate::{bundles, offload_policy, paths};
 use bytes::Bytes;
 use hulse_model::NamespaceName;
@@ -58,7 +58,8 @@ pub fn is_default(field: &str, value: &Value) -> bool {
         || defaults().get(field) == Some(value)
 }
 
-pub(crate) fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
+/// All policies of a namespace.
+pub fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Value, Halt> {
     let (stored, _) = stored(view, namespace)?;
     let mut policies = with_defaults(stored);
     put_field(&mut policies, AUTO_UPDATE_IS_SET, Value::Null);
@@ -70,7 +71,7 @@ pub(crate) fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Outc
         let only = only.clone();
         put_field(&mut policies, "clusterThatCanDeleteNamespace", only);
     }
-    respond(policies)
+    Ok(policies)
 }
 
 fn with_defaults(stored: Value) -> Value {
@@ -81,11 +82,8 @@ fn with_defaults(stored: Value) -> Value {
     policies
 }
 
-pub(crate) fn get(
-    view: &mut View,
-    namespace: &NamespaceName,
-    field: &str,
-) -> Result<Outcome, Halt> {
+/// One field of a namespace's policies.
+pub fn get(view: &mut View, namespace: &NamespaceName, field: &str) -> Result<Value, Halt> {
     let (mut stored, _) = stored(view, namespace)?;
     if field == bundles::FIELD {
         bundles::apply_local(view, namespace, &mut stored)?;
@@ -93,15 +91,14 @@ pub(crate) fn get(
     if offload_policy::has_field(field) {
         stored = json!({field: offload_policy::get(&stored, field)});
     }
-    respond(
-        with_defaults(stored)
-            .get(field)
-            .cloned()
-            .unwrap_or_default(),
-    )
+    Ok(with_defaults(stored)
+        .get(field)
+        .cloned()
+        .unwrap_or_default())
 }
 
-pub(crate) fn set(
+/// Sets one field of a namespace's policies; null removes it.
+pub fn set(
     view: &mut View,
     namespace: &NamespaceName,
     field: &str,
@@ -123,7 +120,8 @@ pub(crate) fn set(
     write(namespace, &policies, version)
 }
 
-pub(crate) fn set_entries(
+/// Sets entries of map-valued policies; null removes an entry. Other entries are unchanged.
+pub fn set_entries(
     view: &mut View,
     namespace: &NamespaceName,
     fields: &[&'static str],

@@ -1,22 +1,25 @@
 //! Tenants, with their admin roles and allowed clusters.
 
 use crate::paths::{POLICIES, cluster, is_valid_name, tenant as path_of};
-use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject};
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
-    respond(view.children(POLICIES)?)
+/// The names of all tenants.
+pub fn list(view: &mut View) -> Result<Vec<String>, Halt> {
+    view.children(POLICIES)
 }
 
-pub(crate) fn get(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
+/// A tenant's `TenantInfo`.
+pub fn get(view: &mut View, tenant: &str) -> Result<Value, Halt> {
     match find(view, tenant)? {
-        Some((info, _)) => respond(info),
+        Some((info, _)) => Ok(info),
         None => reject(ResourceErrorKind::NotFound, "Tenant does not exist"),
     }
 }
 
-pub(crate) fn put(
+/// Creates or updates a tenant.
+pub fn put(
     view: &mut View,
     tenant: &str,
     info: &Value,
@@ -45,7 +48,8 @@ pub(crate) fn put(
     }
 }
 
-pub(crate) fn delete(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
+/// Removes a tenant without namespaces.
+pub fn delete(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
     let Some((_, version)) = find(view, tenant)? else {
         return reject(ResourceErrorKind::NotFound, "Tenant doesn't exist");
     };

@@ -1,11 +1,32 @@
 use crate::pattern::TopicPattern;
-use crate::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
+use crate::{Handler, Outcome, ResourceError, ResourceErrorKind, ResourceOp, Response, Step, View};
+use crate::{
+    bundles, leases, namespaces, partitioned, permissions, policies, tenants, topic_state, topics,
+};
 use bytes::Bytes;
 use hulse_metadata_store::memory::MemoryStore;
 use hulse_metadata_store::{Expect, KeyKind, MetadataReply, MetadataRequest};
 use hulse_model::{NamespaceName, TopicName};
 use hulse_sim_io::SimRng;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
+
+/// An operation whose response is JSON, so that tests can compare it with Pulsar's.
+pub(crate) type Request = ResourceOp<'static, Value>;
+
+pub(crate) fn read<T: Serialize>(handler: impl Handler<T> + 'static) -> Request {
+    ResourceOp::read(move |view| Ok(json!(handler(view)?)))
+}
+
+pub(crate) fn change<T: Response + Serialize>(
+    handler: impl Handler<Outcome<T>> + 'static,
+) -> Request {
+    ResourceOp::change(move |view| {
+        let outcome = handler(view)?;
+        let response = json!(outcome.response);
+        Ok(outcome.with_response(response))
+    })
+}
 
 /// Runs resource requests against an in-memory store.
 pub(crate) struct Fixture {
@@ -62,8 +83,7 @@ impl Fixture {
         )
     }
 
-    pub fn run(&mut self, request: ResourceRequest) -> Result<Value, ResourceError> {
-        let mut op = ResourceOp::new(request);
+    pub fn run(&mut self, mut op: Request) -> Result<Value, ResourceError> {
         let mut step = op.advance(Vec::new());
         loop {
             match step {
@@ -76,10 +96,9 @@ impl Fixture {
     /// Like `run`, but calls `concurrent` between the request's reads and its writes.
     fn run_with_race(
         &mut self,
-        request: ResourceRequest,
+        mut op: Request,
         concurrent: impl FnOnce(&mut Fixture),
     ) -> Result<Value, ResourceError> {
-        let mut op = ResourceOp::new(request);
         let mut concurrent = Some(concurrent);
         let mut step = op.advance(Vec::new());
         loop {
@@ -97,7 +116,7 @@ impl Fixture {
         }
     }
 
-    pub fn rejected(&mut self, request: ResourceRequest) -> (ResourceErrorKind, String) {
+    pub fn rejected(&mut self, request: Request) -> (ResourceErrorKind, String) {
         let error = self.run(request).expect_err("the request fails");
         (error.kind, error.message)
     }
@@ -111,39 +130,25 @@ fn topic(text: &str) -> TopicName {
     TopicName::parse(text).unwrap()
 }
 
-fn topics_of(text: &str) -> ResourceRequest {
-    ResourceRequest::Topics {
-        namespace: namespace(text),
-        with_system_topics: false,
-        must_exist: true,
-    }
+fn topics_of(text: &'static str) -> Request {
+    read(move |view| topics::list(view, &namespace(text), false, true))
 }
 
-fn partitioned(text: &str, partitions: u32) -> ResourceRequest {
-    ResourceRequest::CreatePartitioned {
-        topic: topic(text),
-        partitions,
-        limit: 0,
-        properties: Value::Null,
-        adopts_partitions: false,
-    }
+fn partitioned(text: &'static str, partitions: u32) -> Request {
+    change(move |view| {
+        topics::create_partitioned(view, &topic(text), partitions, 0, &Value::Null, false)
+    })
 }
 
-fn prepare(text: &str, partitions: u32) -> ResourceRequest {
-    ResourceRequest::PreparePartitions {
-        topic: topic(text),
-        partitions,
-        limit: 10,
-    }
+fn prepare(text: &'static str, partitions: u32) -> Request {
+    change(move |view| topics::prepare_partitions(view, &topic(text), partitions, 10))
 }
 
 #[test]
 fn tenants_and_namespaces_are_created_and_deleted() {
     let mut fixture = Fixture::new();
-    let put = |tenant: &str, info: Value, must_be_new| ResourceRequest::PutTenant {
-        tenant: tenant.to_owned(),
-        info,
-        must_be_new,
+    let put = |tenant: &'static str, info: Value, must_be_new| {
+        change(move |view| tenants::put(view, tenant, &info, must_be_new))
     };
     let info = json!({"allowedClusters": ["standalone"]});
     let conflict = |text: &str| (ResourceErrorKind::Conflict, text.to_owned());
@@ -175,15 +180,14 @@ fn tenants_and_namespaces_are_created_and_deleted() {
         missing("Tenant t2 not found")
     );
     assert_eq!(
-        fixture.run(ResourceRequest::Tenants).unwrap(),
+        fixture.run(read(tenants::list)).unwrap(),
         json!(["public", "t1"])
     );
 
-    let create = |name: &str, policies| ResourceRequest::CreateNamespace {
-        namespace: namespace(name),
-        policies,
-        default_cluster: "standalone".to_owned(),
-        bundles: 4,
+    let create = |name: &'static str, policies: Option<Value>| {
+        change(move |view| {
+            namespaces::create(view, &namespace(name), policies.as_ref(), "standalone", 4)
+        })
     };
     assert_eq!(
         fixture.rejected(create("none/n", None)),
@@ -197,13 +201,9 @@ fn tenants_and_namespaces_are_created_and_deleted() {
     let retention = json!({"retentionTimeInMinutes": 10, "retentionSizeInMB": 5});
     let given = json!({"retention_policies": retention});
     fixture.run(create("t1/n2", Some(given))).unwrap();
-    let list = ResourceRequest::Namespaces {
-        tenant: "t1".to_owned(),
-    };
+    let list = read(move |view| namespaces::list(view, "t1"));
     assert_eq!(fixture.run(list).unwrap(), json!(["t1/n", "t1/n2"]));
-    let policies = ResourceRequest::Policies {
-        namespace: namespace("t1/n2"),
-    };
+    let policies = read(move |view| policies::get_all(view, &namespace("t1/n2")));
     let policies = fixture.run(policies).unwrap();
     assert_eq!(policies["retention_policies"], retention);
     assert_eq!(policies["replication_clusters"], json!(["standalone"]));
@@ -214,20 +214,15 @@ fn tenants_and_namespaces_are_created_and_deleted() {
     );
     assert_eq!(policies["is_allow_auto_update_schema"], json!(true));
 
-    let delete_tenant = || ResourceRequest::DeleteTenant {
-        tenant: "t1".to_owned(),
-    };
-    let delete = |name: &str| ResourceRequest::DeleteNamespace {
-        namespace: namespace(name),
-    };
+    let delete_tenant = || change(move |view| tenants::delete(view, "t1"));
+    let delete =
+        |name: &'static str| change(move |view| namespaces::delete(view, &namespace(name)));
     assert_eq!(
         fixture.rejected(delete_tenant()),
         conflict("The tenant still has active namespaces")
     );
     fixture
-        .run(ResourceRequest::CreateTopic {
-            topic: topic("t1/n/x"),
-        })
+        .run(change(move |view| topics::create(view, &topic("t1/n/x"))))
         .unwrap();
     assert_eq!(
         fixture.rejected(delete("t1/n")),
@@ -243,14 +238,20 @@ fn tenants_and_namespaces_are_created_and_deleted() {
 #[test]
 fn one_policy_is_set_shown_and_removed() {
     let mut fixture = Fixture::new();
-    let get = || ResourceRequest::Policy {
-        namespace: namespace("public/default"),
-        field: "message_ttl_in_seconds",
+    let get = || {
+        read(move |view| {
+            policies::get(view, &namespace("public/default"), "message_ttl_in_seconds")
+        })
     };
-    let set = |value| ResourceRequest::SetPolicy {
-        namespace: namespace("public/default"),
-        field: "message_ttl_in_seconds",
-        value,
+    let set = |value| {
+        change(move |view| {
+            policies::set(
+                view,
+                &namespace("public/default"),
+                "message_ttl_in_seconds",
+                &value,
+            )
+        })
     };
     assert_eq!(fixture.run(get()).unwrap(), Value::Null);
     fixture.run(set(json!(60))).unwrap();
@@ -268,15 +269,25 @@ fn one_policy_is_set_shown_and_removed() {
 fn a_size_quota_must_stay_below_retention() {
     let mut fixture = Fixture::new();
     let name = || namespace("public/default");
-    let retention = |megabytes: i64| ResourceRequest::SetPolicy {
-        namespace: name(),
-        field: "retention_policies",
-        value: json!({"retentionTimeInMinutes": -1, "retentionSizeInMB": megabytes}),
+    let retention = |megabytes: i64| {
+        change(move |view| {
+            policies::set(
+                view,
+                &name(),
+                "retention_policies",
+                &json!({"retentionTimeInMinutes": -1, "retentionSizeInMB": megabytes}),
+            )
+        })
     };
-    let quota = |kind: &str, value: Value| ResourceRequest::SetPolicyEntries {
-        namespace: name(),
-        fields: vec!["backlog_quota_map"],
-        entries: Map::from_iter([(kind.to_owned(), value)]),
+    let quota = |kind: &'static str, value: Value| {
+        change(move |view| {
+            policies::set_entries(
+                view,
+                &name(),
+                &["backlog_quota_map"],
+                &Map::from_iter([(kind.to_owned(), value.clone())]),
+            )
+        })
     };
     let megabytes = |count: i64| json!({"limitSize": count << 20, "limitTime": -1});
     fixture
@@ -300,11 +311,16 @@ fn a_size_quota_must_stay_below_retention() {
 #[test]
 fn a_namespace_is_only_in_clusters_that_its_tenant_may_use() {
     let mut fixture = Fixture::new();
-    let create = |name: &str, clusters: Value| ResourceRequest::CreateNamespace {
-        namespace: namespace(name),
-        policies: Some(json!({ "replication_clusters": clusters })),
-        default_cluster: "standalone".to_owned(),
-        bundles: 4,
+    let create = |name: &'static str, clusters: Value| {
+        change(move |view| {
+            namespaces::create(
+                view,
+                &namespace(name),
+                Some(&json!({ "replication_clusters": clusters })),
+                "standalone",
+                4,
+            )
+        })
     };
     let typo = create("public/n", json!(["standalone", "typo"]));
     let text = "Cluster [typo] is not in the list of allowed clusters list for tenant [public]";
@@ -320,11 +336,16 @@ fn a_namespace_is_only_in_clusters_that_its_tenant_may_use() {
 #[test]
 fn namespace_creation_enforces_size_limits() {
     let mut fixture = Fixture::new();
-    let create = |policies: Value| ResourceRequest::CreateNamespace {
-        namespace: namespace("public/n"),
-        policies: Some(policies),
-        default_cluster: "standalone".to_owned(),
-        bundles: 4,
+    let create = |policies: Value| {
+        change(move |view| {
+            namespaces::create(
+                view,
+                &namespace("public/n"),
+                Some(&policies),
+                "standalone",
+                4,
+            )
+        })
     };
     let bundles = |count: u32| json!({"bundles": {"numBundles": count}});
     assert_eq!(
@@ -337,11 +358,14 @@ fn namespace_creation_enforces_size_limits() {
         ResourceErrorKind::Precondition
     );
     fixture.run(create(bundles(10_000))).unwrap();
-    let set = ResourceRequest::SetPolicy {
-        namespace: namespace("public/n"),
-        field: "message_ttl_in_seconds",
-        value: json!(60),
-    };
+    let set = change(move |view| {
+        policies::set(
+            view,
+            &namespace("public/n"),
+            "message_ttl_in_seconds",
+            &json!(60),
+        )
+    });
     fixture.run(set).unwrap();
 }
 
@@ -358,10 +382,7 @@ fn partitions_are_created_with_their_topic() {
         fixture.run(topics_of("public/default")).unwrap(),
         json!(names(3))
     );
-    let list = ResourceRequest::PartitionedTopics {
-        namespace: namespace("public/default"),
-        persistent: true,
-    };
+    let list = read(move |view| topics::list_partitioned(view, &namespace("public/default"), true));
     assert_eq!(
         fixture.run(list).unwrap(),
         json!(["persistent://public/default/p"])
@@ -372,7 +393,7 @@ fn partitions_are_created_with_their_topic() {
     );
     assert_eq!(fixture.rejected(partitioned("p", 3)), exists);
     assert_eq!(
-        fixture.rejected(ResourceRequest::CreateTopic { topic: topic("p") }),
+        fixture.rejected(change(move |view| topics::create(view, &topic("p")))),
         exists
     );
     assert_eq!(
@@ -420,31 +441,19 @@ fn prepared_partitions_are_tracked_until_committed() {
     let mut fixture = Fixture::new();
     fixture.run(partitioned("p", 2)).unwrap();
     fixture.run(prepare("p", 4)).unwrap();
-    let count = || ResourceRequest::AutoCreatePartitioned {
-        topic: topic("p"),
-        partitions: 1,
-        limit: 0,
-    };
+    let count = || change(move |view| topics::auto_create_partitioned(view, &topic("p"), 1, 0));
     assert_eq!(fixture.run(count()).unwrap(), json!(2));
     assert_eq!(
         fixture.rejected(prepare("p", 3)).0,
         ResourceErrorKind::Unprocessable
     );
-    let topic = topic("p");
-    let intent = fixture.run(ResourceRequest::TopicState {
-        topic: topic.clone(),
-    });
+    let intent = fixture.run(read(move |view| topic_state::get(view, &topic("p"))));
     let expected = json!({"partitions": 4});
     assert_eq!(intent.unwrap(), expected);
     // Deleting the topic includes the prepared partitions.
-    let all = ResourceRequest::AllPartitions {
-        topic: topic.clone(),
-    };
+    let all = read(move |view| topics::all_partitions(view, &topic("p")));
     assert_eq!(fixture.run(all).unwrap(), json!(4));
-    let update = ResourceRequest::UpdatePartitions {
-        topic: topic.clone(),
-        partitions: 4,
-    };
+    let update = change(move |view| topics::update_partitions(view, &topic("p"), 4));
     fixture.run(update).unwrap();
     assert_eq!(fixture.run(count()).unwrap(), json!(4));
 }
@@ -459,7 +468,7 @@ fn a_damaged_partition_record_does_not_hide_other_interrupted_topics() {
     fixture.put("/admin/partitioned-topics/public/default/persistent/a", "{");
     let expected = ["a", "b"].map(|name| topic(name).to_string());
     assert_eq!(
-        fixture.run(ResourceRequest::InterruptedTopics).unwrap(),
+        fixture.run(read(topic_state::list_interrupted)).unwrap(),
         json!(expected)
     );
 }
@@ -468,10 +477,8 @@ fn a_damaged_partition_record_does_not_hide_other_interrupted_topics() {
 fn a_topic_that_is_being_deleted_does_not_grow() {
     let mut fixture = Fixture::new();
     fixture.run(partitioned("p", 2)).unwrap();
-    let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
-        topic: topic("p"),
-        deleted,
-    };
+    let mark =
+        |deleted| change(move |view| topics::mark_partitioned_deleted(view, &topic("p"), deleted));
     fixture.run(mark(true)).unwrap();
     assert_eq!(
         fixture.rejected(prepare("p", 3)).0,
@@ -501,20 +508,23 @@ fn all_concurrent_writers_eventually_succeed() {
     const WRITERS: usize = 100;
     let mut fixture = Fixture::new();
     let op = |number: usize| {
-        ResourceOp::new(ResourceRequest::SetPermission {
-            namespace: namespace("public/default"),
-            topic: None,
-            role: format!("role-{number}"),
-            actions: json!(["produce"]),
+        change(move |view| {
+            permissions::set(
+                view,
+                &namespace("public/default"),
+                None,
+                &format!("role-{number}"),
+                &json!(["produce"]),
+            )
         })
     };
-    let mut writers: Vec<ResourceOp> = (0..WRITERS).map(op).collect();
+    let mut writers: Vec<Request> = (0..WRITERS).map(op).collect();
     let mut replies: Vec<Vec<MetadataReply>> = vec![Vec::new(); WRITERS];
     // All of them read, then all of them write.
     while !writers.is_empty() {
         let steps = writers.into_iter().zip(replies);
         let steps = steps.map(|(mut op, replies)| (op.advance(replies), op));
-        let steps: Vec<(Step, ResourceOp)> = steps.collect();
+        let steps: Vec<(Step<Value>, Request)> = steps.collect();
         (writers, replies) = (Vec::new(), Vec::new());
         for (step, op) in steps {
             match step {
@@ -526,17 +536,14 @@ fn all_concurrent_writers_eventually_succeed() {
             }
         }
     }
-    let permissions = ResourceRequest::Permissions {
-        namespace: namespace("public/default"),
-        topic: None,
-    };
+    let permissions = read(move |view| permissions::list(view, &namespace("public/default"), None));
     let permissions = fixture.run(permissions).unwrap();
     assert_eq!(permissions.as_object().map(Map::len), Some(WRITERS));
 }
 
 #[test]
 fn partitioned_and_non_partitioned_creation_conflict() {
-    let plain = || ResourceRequest::CreateTopic { topic: topic("t") };
+    let plain = || change(move |view| topics::create(view, &topic("t")));
     let mut fixture = Fixture::new();
     let created = fixture.run_with_race(partitioned("t", 2), |fixture| {
         fixture.run(plain()).unwrap();
@@ -569,13 +576,11 @@ fn a_creation_takes_over_only_the_unused_partitions_that_a_failed_one_has_left()
 #[test]
 fn no_topic_is_created_during_a_forced_deletion() {
     let mut fixture = Fixture::new();
-    let mark = ResourceRequest::SetPolicy {
-        namespace: namespace("public/default"),
-        field: "deleted",
-        value: true.into(),
-    };
+    let mark = change(move |view| {
+        policies::set(view, &namespace("public/default"), "deleted", &true.into())
+    });
     fixture.run(mark).unwrap();
-    let plain = ResourceRequest::CreateTopic { topic: topic("t") };
+    let plain = change(move |view| topics::create(view, &topic("t")));
     for create in [plain, partitioned("t", 2)] {
         let refusal = fixture.run(create).unwrap_err();
         assert_eq!(refusal.to_string(), "Namespace public/default is deleted");
@@ -584,16 +589,15 @@ fn no_topic_is_created_during_a_forced_deletion() {
 
 #[test]
 fn no_topic_outlives_its_namespace() {
-    let end = || ResourceRequest::DeleteNamespace {
-        namespace: namespace("public/default"),
-    };
-    for topic in [
-        ResourceRequest::CreateTopic { topic: topic("t") },
-        partitioned("t", 2),
-        partitioned("non-persistent://public/default/t", 2),
-    ] {
+    let end = || change(move |view| namespaces::delete(view, &namespace("public/default")));
+    let creations: [fn() -> Request; 3] = [
+        || change(move |view| topics::create(view, &topic("t"))),
+        || partitioned("t", 2),
+        || partitioned("non-persistent://public/default/t", 2),
+    ];
+    for create in creations {
         let mut fixture = Fixture::new();
-        let created = fixture.run_with_race(topic.clone(), |fixture| {
+        let created = fixture.run_with_race(create(), |fixture| {
             fixture.run(end()).unwrap();
             fixture.written = 0;
         });
@@ -603,7 +607,7 @@ fn no_topic_outlives_its_namespace() {
 
         let mut fixture = Fixture::new();
         let ended = fixture.run_with_race(end(), |fixture| {
-            fixture.run(topic).unwrap();
+            fixture.run(create()).unwrap();
         });
         assert_eq!(ended.unwrap_err().kind, ResourceErrorKind::Conflict);
         fixture.run(topics_of("public/default")).unwrap();
@@ -614,7 +618,7 @@ fn no_topic_outlives_its_namespace() {
 fn a_partition_must_be_within_the_partition_count() {
     let mut fixture = Fixture::new();
     fixture.run(partitioned("p", 2)).unwrap();
-    let create = |name: &str| ResourceRequest::CreateTopic { topic: topic(name) };
+    let create = |name: &'static str| change(move |view| topics::create(view, &topic(name)));
     assert_eq!(
         fixture.rejected(create("p-partition-2")).0,
         ResourceErrorKind::Precondition
@@ -635,7 +639,7 @@ fn system_topics_are_not_listed() {
     let mut fixture = Fixture::new();
     for name in ["a", "__change_events", "a-sub__transaction_pending_ack"] {
         fixture
-            .run(ResourceRequest::CreateTopic { topic: topic(name) })
+            .run(change(move |view| topics::create(view, &topic(name))))
             .unwrap();
     }
     assert_eq!(
@@ -647,11 +651,8 @@ fn system_topics_are_not_listed() {
 #[test]
 fn a_conflict_reevaluates_the_request() {
     let mut fixture = Fixture::new();
-    let mut op = ResourceOp::new(ResourceRequest::SetPolicy {
-        namespace: namespace("public/default"),
-        field: "a",
-        value: json!(1),
-    });
+    let mut op =
+        change(move |view| policies::set(view, &namespace("public/default"), "a", &json!(1)));
     let Step::Send(reads) = op.advance(Vec::new()) else {
         panic!("it reads first")
     };
@@ -670,10 +671,7 @@ fn a_conflict_reevaluates_the_request() {
     };
     let replies = fixture.step(writes);
     assert_eq!(op.advance(replies), Step::Done(Ok(Value::Null)));
-    let field = |field| ResourceRequest::Policy {
-        namespace: namespace("public/default"),
-        field,
-    };
+    let field = |field| read(move |view| policies::get(view, &namespace("public/default"), field));
     assert_eq!(fixture.run(field("a")).unwrap(), json!(1));
     assert_eq!(fixture.run(field("b")).unwrap(), json!(2));
 }
@@ -682,9 +680,9 @@ fn a_conflict_reevaluates_the_request() {
 fn damaged_value_errors_name_the_path() {
     let mut fixture = Fixture::new();
     fixture.put("/admin/policies/public/default", "not json");
-    let (kind, text) = fixture.rejected(ResourceRequest::Policies {
-        namespace: namespace("public/default"),
-    });
+    let (kind, text) = fixture.rejected(read(move |view| {
+        policies::get_all(view, &namespace("public/default"))
+    }));
     assert_eq!(kind, ResourceErrorKind::Storage);
     assert!(text.contains("/admin/policies/public/default"), "{text}");
     fixture.put(
@@ -721,19 +719,21 @@ fn patterns_ignore_domain_and_partition() {
 #[test]
 fn map_policy_entries_change_independently() {
     let mut fixture = Fixture::new();
-    let set = |key: &str, value| ResourceRequest::SetPolicyEntries {
-        namespace: namespace("public/default"),
-        fields: vec!["topicDispatchRate", "clusterDispatchRate"],
-        entries: Map::from_iter([(key.to_owned(), value)]),
+    let set = |key: &'static str, value: Value| {
+        change(move |view| {
+            policies::set_entries(
+                view,
+                &namespace("public/default"),
+                &["topicDispatchRate", "clusterDispatchRate"],
+                &Map::from_iter([(key.to_owned(), value.clone())]),
+            )
+        })
     };
     fixture.run(set("here", json!({"rate": 1}))).unwrap();
     fixture.run(set("there", json!({"rate": 2}))).unwrap();
     fixture.run(set("here", Value::Null)).unwrap();
     for field in ["topicDispatchRate", "clusterDispatchRate"] {
-        let get = ResourceRequest::Policy {
-            namespace: namespace("public/default"),
-            field,
-        };
+        let get = read(move |view| policies::get(view, &namespace("public/default"), field));
         assert_eq!(fixture.run(get).unwrap(), json!({"there": {"rate": 2}}));
     }
 }
@@ -741,17 +741,14 @@ fn map_policy_entries_change_independently() {
 #[test]
 fn topic_permissions_include_namespace_permissions() {
     let mut fixture = Fixture::new();
-    let name = || Some("persistent://public/default/t".to_owned());
-    let set = |topic, role: &str, actions| ResourceRequest::SetPermission {
-        namespace: namespace("public/default"),
-        topic,
-        role: role.to_owned(),
-        actions,
+    let name = || Some("persistent://public/default/t");
+    let set = |topic, role: &'static str, actions| {
+        change(move |view| {
+            permissions::set(view, &namespace("public/default"), topic, role, &actions)
+        })
     };
-    let get = |topic| ResourceRequest::Permissions {
-        namespace: namespace("public/default"),
-        topic,
-    };
+    let get =
+        |topic| read(move |view| permissions::list(view, &namespace("public/default"), topic));
     fixture.run(set(None, "r", json!(["produce"]))).unwrap();
     fixture
         .run(set(name(), "r", json!(["consume", "produce"])))
@@ -774,8 +771,8 @@ fn topic_permissions_include_namespace_permissions() {
 #[test]
 fn concurrent_creation_leaves_no_extra_partitions() {
     let mut fixture = Fixture::new();
-    let mut ops = [partitioned("t", 2), partitioned("t", 5)].map(ResourceOp::new);
-    let is_read = |step: &Step| {
+    let mut ops = [partitioned("t", 2), partitioned("t", 5)];
+    let is_read = |step: &Step<Value>| {
         let Step::Send(requests) = step else {
             return false;
         };
@@ -812,9 +809,14 @@ fn concurrent_creation_leaves_no_extra_partitions() {
 fn no_value_grows_beyond_a_zookeeper_node() {
     let mut fixture = Fixture::new();
     fixture.run(partitioned("t", 1)).unwrap();
-    let set = |key: &str| ResourceRequest::ChangePartitionedProperties {
-        topic: topic("t"),
-        changes: vec![(key.to_owned(), Some("x".repeat(500_000)))],
+    let set = |key: &'static str| {
+        change(move |view| {
+            partitioned::change_properties(
+                view,
+                &topic("t"),
+                &[(key.to_owned(), Some("x".repeat(500_000)))],
+            )
+        })
     };
     fixture.run(set("first")).unwrap();
     let written = fixture.written;
@@ -827,11 +829,11 @@ fn no_value_grows_beyond_a_zookeeper_node() {
 /// Runs a request whose first batch of writes is applied in two parts, as a remote store may do.
 fn run_with_split_batch(
     fixture: &mut Fixture,
-    request: ResourceRequest,
+    mut op: Request,
     is_early: impl Fn(&str) -> bool,
     concurrent: impl FnOnce(&mut Fixture),
 ) -> Result<Value, ResourceError> {
-    let (mut op, mut concurrent) = (ResourceOp::new(request), Some(concurrent));
+    let mut concurrent = Some(concurrent);
     let mut replies = Vec::new();
     loop {
         let requests = match op.advance(replies) {
@@ -859,12 +861,7 @@ fn a_creation_that_loses_keeps_the_winners_partitions() {
     let mut fixture = Fixture::new();
     let is_log = |path: &str| path.starts_with("/managed-ledgers");
     let lost = run_with_split_batch(&mut fixture, partitioned("t", 5), is_log, |fixture| {
-        let (topic, partitions, limit) = (topic("t"), 2, 0);
-        let winner = ResourceRequest::AutoCreatePartitioned {
-            topic,
-            partitions,
-            limit,
-        };
+        let winner = change(move |view| topics::auto_create_partitioned(view, &topic("t"), 2, 0));
         fixture.run(winner).unwrap();
     });
     assert_eq!(lost.unwrap_err().kind, ResourceErrorKind::Conflict);
@@ -878,7 +875,7 @@ fn a_creation_that_loses_keeps_the_winners_partitions() {
 #[test]
 fn a_creation_whose_record_is_lost_leaves_no_partitions() {
     let mut fixture = Fixture::new();
-    let mut op = ResourceOp::new(partitioned("t", 2));
+    let mut op = partitioned("t", 2);
     let mut replies = Vec::new();
     let mut writes = loop {
         let Step::Send(requests) = op.advance(replies) else {
@@ -913,19 +910,17 @@ fn a_namespace_that_is_not_deleted_keeps_its_split_bundles() {
     let bundle = hulse_model::Bundle::parse("public/default/0x00000000_0xffffffff").unwrap();
     let boundaries = vec![7];
     fixture
-        .run(ResourceRequest::SplitBundle { bundle, boundaries })
+        .run(change(move |view| {
+            bundles::split(view, &bundle, &boundaries)
+        }))
         .unwrap();
-    let delete = ResourceRequest::DeleteNamespace {
-        namespace: namespace(),
-    };
+    let delete = change(move |view| namespaces::delete(view, &namespace()));
     let is_local = |path: &str| path.contains("local-policies");
     let deleted = run_with_split_batch(&mut fixture, delete, is_local, |fixture| {
         fixture.run(partitioned("t", 1)).unwrap();
     });
     assert_eq!(deleted.unwrap_err().kind, ResourceErrorKind::Conflict);
-    let policies = fixture.run(ResourceRequest::Policies {
-        namespace: namespace(),
-    });
+    let policies = fixture.run(read(move |view| policies::get_all(view, &namespace())));
     assert_eq!(policies.unwrap()["bundles"]["numBundles"], 2);
 }
 
@@ -934,23 +929,16 @@ fn a_write_whose_lease_ends_after_the_reads_has_no_effect() {
     let mut fixture = Fixture::new();
     fixture.run(partitioned("t", 1)).unwrap();
     let lease = |name: &str| format!("{}/{name}", hulse_model::paths::topic_leases(&topic("t")));
-    let acquire = |name| ResourceRequest::AcquireLease { lease: lease(name) };
+    let acquire = |name| change(move |view| leases::acquire(view, &lease(name)));
     let lost = fixture.run_with_race(acquire("b"), |fixture| {
         assert_eq!(fixture.run(acquire("a")), Ok(json!(true)));
     });
     assert_eq!(lost, Ok(json!(false)));
-    let mark = ResourceRequest::MarkPartitionedDeleted {
-        topic: topic("t"),
-        deleted: true,
-    };
-    let request = Box::new(mark);
-    let leased = ResourceRequest::Leased {
-        lease: lease("a"),
-        request,
-    };
+    let mark = |view: &mut View| topics::mark_partitioned_deleted(view, &topic("t"), true);
+    let leased = change(move |view| leases::guard(view, &lease("a"), mark));
     let stale = fixture.run_with_race(leased, |fixture| {
         fixture
-            .run(ResourceRequest::ReleaseLease { lease: lease("a") })
+            .run(change(move |_| leases::release(&lease("a"))))
             .unwrap();
         assert_eq!(fixture.run(acquire("b")), Ok(json!(true)));
     });

@@ -11,7 +11,7 @@ use crate::hold::Hold;
 use crate::paths;
 use crate::policies::put_field;
 use crate::topics::parent_of;
-use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject};
 use bytes::Bytes;
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Map, Value, json};
@@ -35,7 +35,8 @@ pub(crate) fn effective(stored: &Value) -> Value {
     Value::Object(all)
 }
 
-pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// A topic's policies by scope, without its holds, or null if it has none.
+pub fn get(view: &mut View, topic: &TopicName) -> Result<Value, Halt> {
     let stored = view.json(&paths::topic_policies(topic))?;
     let mut stored = stored.map_or(Value::Null, |(stored, _)| stored);
     for hold in Hold::ALL {
@@ -43,11 +44,14 @@ pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
             put_field(&mut stored, hold.field(), Value::Null);
         }
     }
-    respond(Some(stored).filter(|it| *it != json!({})))
+    if stored == json!({}) {
+        return Ok(Value::Null);
+    }
+    Ok(stored)
 }
 
 /// Fails if a takeover holds the topic, or for `None` any topic of the namespace.
-pub(crate) fn check_not_held(
+pub fn check_not_held(
     view: &mut View,
     namespace: &NamespaceName,
     topic: Option<&TopicName>,
@@ -86,7 +90,7 @@ pub(crate) fn check_not_held(
 }
 
 /// Sets a field, or one entry of a field that is a map; null removes it.
-pub(crate) fn set(
+pub fn set(
     view: &mut View,
     topic: &TopicName,
     is_global: bool,
@@ -96,7 +100,7 @@ pub(crate) fn set(
     let path = paths::topic_policies(topic);
     let (mut stored, version) = match view.json(&path)? {
         Some((stored, version)) => (stored, Some(version)),
-        None if value.is_null() => return respond(Value::Null),
+        None if value.is_null() => return change(Vec::new()),
         None => (json!({"local": {}, "global": {}}), None),
     };
     let scope = if is_global { "global" } else { "local" };
@@ -129,10 +133,10 @@ pub(crate) fn set(
 }
 
 /// Deletes the policies, and keeps any hold.
-pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+pub fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let path = paths::topic_policies(topic);
     let Some((value, version)) = view.node(&path)? else {
-        return respond(Value::Null);
+        return change(Vec::new());
     };
     let stored = serde_json::from_slice(&value).unwrap_or(Value::Null);
     let holds =
@@ -144,11 +148,12 @@ pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
     change(vec![Write::update(path, version, value)])
 }
 
-pub(crate) fn delete_with_hold(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// Deletes the policies of a topic that is being deleted, with its holds.
+pub fn delete_with_hold(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let path = paths::topic_policies(topic);
     match view.node(&path)? {
         Some((_, version)) => change(vec![Write::delete(path, version)]),
-        None => respond(Value::Null),
+        None => change(Vec::new()),
     }
 }
 

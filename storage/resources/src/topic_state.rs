@@ -3,7 +3,7 @@
 
 use crate::paths;
 use crate::topics::{self, is_marked};
-use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject};
 use bytes::Bytes;
 use hulse_events::topic_state::{Deletion, TopicState};
 use hulse_metadata_store::Condition;
@@ -13,7 +13,7 @@ use serde_json::json;
 
 /// Lists the topics whose operation is not running. It reads no partition record, so a damaged one
 /// does not hold up the other topics.
-pub(crate) fn list_interrupted(view: &mut View) -> Result<Outcome, Halt> {
+pub fn list_interrupted(view: &mut View) -> Result<Vec<TopicName>, Halt> {
     let mut found = Vec::new();
     for leaf in view.children(paths::DELETIONS)? {
         let topic = url_decode(&leaf).and_then(|name| TopicName::parse(&name).ok());
@@ -22,10 +22,10 @@ pub(crate) fn list_interrupted(view: &mut View) -> Result<Outcome, Halt> {
         if view.children(&paths::topic_leases(&topic))?.is_empty()
             && view.node(&own_path(&topic))?.is_some()
         {
-            found.push(topic.to_string());
+            found.push(topic);
         }
     }
-    respond(found)
+    Ok(found)
 }
 
 /// Older releases also wrote a node for a single partition.
@@ -40,12 +40,8 @@ pub(crate) fn read(view: &mut View, topic: &TopicName) -> Result<Option<(TopicSt
     Ok(node.map(|(value, version)| (serde_json::from_slice(&value).unwrap_or_default(), version)))
 }
 
-pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    respond(json!(effective(view, topic)?))
-}
-
-/// The state as it applies to the topic that has the name now.
-fn effective(view: &mut View, topic: &TopicName) -> Result<Option<TopicState>, Halt> {
+/// The state as it applies to the topic that has the name now, or `None` if it is active.
+pub fn get(view: &mut View, topic: &TopicName) -> Result<Option<TopicState>, Halt> {
     let Some((mut state, _)) = read(view, topic)? else {
         return Ok(None);
     };
@@ -107,14 +103,14 @@ pub(crate) fn check_open(view: &mut View, topic: &TopicName) -> Result<Condition
 }
 
 /// Starts a deletion, or continues one. A forced one is decided at once. Responds with the state.
-pub(crate) fn begin_deletion(
+pub fn begin_deletion(
     view: &mut View,
     topic: &TopicName,
     force: bool,
     inactive: bool,
-) -> Result<Outcome, Halt> {
+) -> Result<Outcome<TopicState>, Halt> {
     crate::topic_policies::check_not_held(view, topic.namespace(), Some(topic))?;
-    let mut state = effective(view, topic)?.unwrap_or_default();
+    let mut state = get(view, topic)?.unwrap_or_default();
     state.force |= force;
     state.incarnation = incarnation(view, topic)?;
     if state.deletion != Some(Deletion::Deleting) {
@@ -126,13 +122,11 @@ pub(crate) fn begin_deletion(
         state.inactive = inactive;
     }
     let writes = write(view, topic, |stored| *stored = state)?;
-    Ok(Outcome {
-        response: json!(state),
-        ..change(writes)?
-    })
+    Ok(change(writes)?.with_response(state))
 }
 
-pub(crate) fn decide_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// Makes a topic deleting.
+pub fn decide_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let (deletion, incarnation) = (Some(Deletion::Deleting), incarnation(view, topic)?);
     change(write(view, topic, |state| {
         *state = TopicState {
@@ -144,7 +138,7 @@ pub(crate) fn decide_deletion(view: &mut View, topic: &TopicName) -> Result<Outc
 }
 
 /// Reopens a closing topic. An unfinished expansion goes on.
-pub(crate) fn cancel_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+pub fn cancel_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     change(write(view, topic, |state| {
         *state = TopicState {
             partitions: state.partitions,
@@ -153,7 +147,8 @@ pub(crate) fn cancel_deletion(view: &mut View, topic: &TopicName) -> Result<Outc
     })?)
 }
 
-pub(crate) fn clear(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// Removes the state after a deletion or expansion.
+pub fn clear(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     change(write(view, topic, |state| *state = TopicState::default())?)
 }
 

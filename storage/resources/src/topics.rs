@@ -28,12 +28,14 @@ pub const PARTITIONS_MAX: u32 = 100_000;
 /// Pulsar's reason for refusing to create a topic over another.
 pub const TOPIC_EXISTS: &str = "This topic already exists";
 
-pub(crate) fn list(
+/// The partitions and non-partitioned topics of a namespace, sorted. A missing namespace is an error if
+/// `must_exist`, and empty otherwise.
+pub fn list(
     view: &mut View,
     namespace: &NamespaceName,
     with_system_topics: bool,
     must_exist: bool,
-) -> Result<Outcome, Halt> {
+) -> Result<Vec<String>, Halt> {
     if must_exist {
         namespaces::check_exists(view, namespace, "Namespace does not exist")?;
     }
@@ -45,17 +47,18 @@ pub(crate) fn list(
         .filter(|name| with_system_topics || !is_coordinator(name));
     let mut topics: Vec<String> = topics.collect();
     topics.sort();
-    respond(topics)
+    Ok(topics)
 }
 
-pub(crate) fn list_non_persistent(
+/// The non-persistent topics of a namespace that were created explicitly.
+pub fn list_non_persistent(
     view: &mut View,
     namespace: &NamespaceName,
-) -> Result<Outcome, Halt> {
+) -> Result<Vec<String>, Halt> {
     let leaves = view.children(&paths::non_persistent_of(namespace))?;
     let names = leaves.iter().filter_map(|leaf| url_decode(leaf));
     let topics = names.map(|local| format!("non-persistent://{namespace}/{local}"));
-    respond(topics.collect::<Vec<String>>())
+    Ok(topics.collect())
 }
 
 /// Whether a local name is that of a system topic.
@@ -74,11 +77,12 @@ pub fn is_coordinator(name: &str) -> bool {
         .is_some_and(|rest| rest.starts_with("-partition-"))
 }
 
-pub(crate) fn list_partitioned(
+/// The partitioned topics of a namespace, sorted.
+pub fn list_partitioned(
     view: &mut View,
     namespace: &NamespaceName,
     persistent: bool,
-) -> Result<Outcome, Halt> {
+) -> Result<Vec<String>, Halt> {
     namespaces::check_exists(view, namespace, "Namespace does not exist")?;
     let domain = match persistent {
         true => Domain::Persistent,
@@ -90,10 +94,11 @@ pub(crate) fn list_partitioned(
         .map(|local| format!("{}://{namespace}/{local}", domain.as_str()))
         .collect();
     topics.sort();
-    respond(topics)
+    Ok(topics)
 }
 
-pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// Creates a non-partitioned topic.
+pub fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     namespaces::check_accepts_topics(view, topic.namespace())?;
     if let Some((parent, index)) = parent_of(topic).zip(topic.partition()) {
         let (name, parent_name) = (topic.local(), parent.local());
@@ -130,10 +135,13 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
     }])
 }
 
+/// Creates a partitioned topic and all its partitions. With `adopts_partitions`, those below the count may
+/// exist already, as after a remote's replicator has auto-created them.
+///
 /// Refuses a topic whose partitions are left from a deleted topic: messages published to partitions
 /// beyond the new count would never be consumed. A failed creation by an older version can leave some, which
 /// have no ledger list yet, and must not refuse its repetition.
-pub(crate) fn create_partitioned(
+pub fn create_partitioned(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
@@ -206,15 +214,20 @@ fn write_partitioned(
         only_if: only_if.clone(),
         ..log
     }));
-    change(writes)
+    Ok(Outcome {
+        new_topic: Some(topic.clone()),
+        ..change(writes)?
+    })
 }
 
-pub(crate) fn auto_create_partitioned(
+/// Auto-creates a partitioned topic and all its partitions. Responds with the partition count, which is that of
+/// the existing topic if one was created meanwhile (0 if non-partitioned).
+pub fn auto_create_partitioned(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
     limit: u32,
-) -> Result<Outcome, Halt> {
+) -> Result<Outcome<u32>, Halt> {
     topic_state::check_open(view, topic)?;
     if let Some(found) = partitioned(view, topic)? {
         return respond(found.partitions);
@@ -228,13 +241,11 @@ pub(crate) fn auto_create_partitioned(
     };
     let count = partitions.min(limit);
     let created = write_partitioned(view, topic, count, limit, &Value::Null)?;
-    Ok(Outcome {
-        response: json!(count),
-        ..created
-    })
+    Ok(created.with_response(count))
 }
 
-pub(crate) fn prepare_partitions(
+/// Creates a topic's new partitions and records the target count. They stay unused until [`update_partitions`].
+pub fn prepare_partitions(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
@@ -278,10 +289,8 @@ pub(crate) fn prepare_partitions(
     change(writes)
 }
 
-pub(crate) fn create_missed_partitions(
-    view: &mut View,
-    topic: &TopicName,
-) -> Result<Outcome, Halt> {
+/// Creates the partitions that a partitioned topic lacks.
+pub fn create_missed_partitions(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     match partitioned(view, topic)? {
         Some(found) if !is_deleted(view, topic, &found)? => {
             let only_if = vec![
@@ -301,7 +310,8 @@ pub(crate) fn create_missed_partitions(
     }
 }
 
-pub(crate) fn update_partitions(
+/// Sets the partition count of a partitioned topic.
+pub fn update_partitions(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
@@ -316,11 +326,8 @@ pub(crate) fn update_partitions(
     )])
 }
 
-pub(crate) fn check_kind(
-    view: &mut View,
-    topic: &TopicName,
-    is_partitioned: bool,
-) -> Result<Outcome, Halt> {
+/// Fails unless a topic is of the kind that a deletion expects.
+pub fn check_kind(view: &mut View, topic: &TopicName, is_partitioned: bool) -> Result<(), Halt> {
     if is_partitioned {
         require_partitioned(view, topic)?;
     } else if view.node(&paths::partitioned(topic))?.is_some() {
@@ -329,10 +336,11 @@ pub(crate) fn check_kind(
         );
         return reject(ResourceErrorKind::Conflict, text);
     }
-    respond(Value::Null)
+    Ok(())
 }
 
-pub(crate) fn all_partitions(view: &mut View, topic: &TopicName) -> Result<u32, Halt> {
+/// The partition count, including that of an unfinished expansion. 0 without a partitioned topic.
+pub fn all_partitions(view: &mut View, topic: &TopicName) -> Result<u32, Halt> {
     Ok(match partitioned(view, topic)? {
         Some(found) => found
             .partitions
@@ -341,23 +349,25 @@ pub(crate) fn all_partitions(view: &mut View, topic: &TopicName) -> Result<u32, 
     })
 }
 
-pub(crate) fn has_logs(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// Whether the topic or one of its partitions has a log.
+pub fn has_logs(view: &mut View, topic: &TopicName) -> Result<bool, Halt> {
     let partitions = all_partitions(view, topic)?;
     let mut logs = std::iter::once(topic.clone()).chain(topic.partitions(partitions));
     // Evaluating all before the first result lets one batch read them.
     let nodes = Vec::from_iter(logs.by_ref().map(|log| view.node(&paths::log(&log))));
     let nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
-    respond(nodes.iter().any(Option::is_some))
+    Ok(nodes.iter().any(Option::is_some))
 }
 
-pub(crate) fn mark_partitioned_deleted(
+/// Sets or clears Pulsar's `deleted` flag, if the topic is partitioned.
+pub fn mark_partitioned_deleted(
     view: &mut View,
     topic: &TopicName,
     deleted: bool,
 ) -> Result<Outcome, Halt> {
     let Some(mut found) = partitioned(view, topic)?.filter(|it| is_marked(&it.record) != deleted)
     else {
-        return respond(Value::Null);
+        return change(Vec::new());
     };
     crate::policies::put_field(&mut found.record, "deleted", json!(deleted));
     let value = Bytes::from(found.record.to_string());
@@ -368,9 +378,10 @@ pub(crate) fn mark_partitioned_deleted(
     )])
 }
 
-pub(crate) fn record_deleted_name(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// Adds a topic to [`deleted_topics`], if it is persistent and partitioned.
+pub fn record_deleted_name(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     if topic.domain() != Domain::Persistent || view.node(&paths::partitioned(topic))?.is_none() {
-        return respond(Value::Null);
+        return change(Vec::new());
     }
     let path = deleted_topics::path(topic);
     let write = match view.node(&path)? {
@@ -382,7 +393,8 @@ pub(crate) fn record_deleted_name(view: &mut View, topic: &TopicName) -> Result<
     change(vec![write])
 }
 
-pub(crate) fn delete_node(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+/// Deletes the node of a partitioned or non-persistent topic, if it has one.
+pub fn delete_node(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let log = (topic.domain() == Domain::NonPersistent).then(|| paths::log(topic));
     let mut writes = Vec::new();
     for path in log.into_iter().chain([paths::partitioned(topic)]) {
@@ -413,11 +425,6 @@ pub(crate) fn require_partitioned(view: &mut View, topic: &TopicName) -> Result<
         ResourceErrorKind::NotFound,
         format!("Topic {topic} not found."),
     )
-}
-
-pub(crate) fn exists(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    let has_log = view.node(&paths::log(topic))?.is_some();
-    respond(has_log || view.node(&paths::partitioned(topic))?.is_some())
 }
 
 /// Whether a partitioned topic's `deleted` flag is set.
@@ -452,10 +459,11 @@ pub(crate) fn partitioned(view: &mut View, topic: &TopicName) -> Result<Option<P
 }
 
 fn check_absent(view: &mut View, topic: &TopicName) -> Result<(), Halt> {
-    match exists(view, topic)?.response {
-        Value::Bool(true) => reject(ResourceErrorKind::Conflict, TOPIC_EXISTS),
-        _ => Ok(()),
+    let has_log = view.node(&paths::log(topic))?.is_some();
+    if has_log || view.node(&paths::partitioned(topic))?.is_some() {
+        return reject(ResourceErrorKind::Conflict, TOPIC_EXISTS);
     }
+    Ok(())
 }
 
 /// Enforces `maxTopicsPerNamespace`, which counts persistent topics and partitions. Concurrent
@@ -484,7 +492,10 @@ fn check_topic_limit(
 
 /// The writes that undo the partitions of a creation that lost a conflict. Those that belong to
 /// the winner's topic are kept.
-pub(crate) fn delete_extra_partitions(view: &mut View, logs: &[String]) -> Result<Outcome, Halt> {
+pub(crate) fn delete_extra_partitions(
+    view: &mut View,
+    logs: &[String],
+) -> Result<Vec<Write>, Halt> {
     let mut cleanup = Vec::new();
     for path in logs {
         let topic = paths::topic_of_log(path);
@@ -502,10 +513,7 @@ pub(crate) fn delete_extra_partitions(view: &mut View, logs: &[String]) -> Resul
             });
         }
     }
-    Ok(Outcome {
-        cleanup,
-        ..Outcome::default()
-    })
+    Ok(cleanup)
 }
 
 /// The effective partition limit for a configured `limit`, where 0 means unset.

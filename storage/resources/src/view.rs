@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataRequest, Stat};
+use hulse_model::TopicName;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -56,7 +57,8 @@ impl ResourceError {
 }
 
 /// Why a handler returned early.
-pub(crate) enum Halt {
+#[derive(Debug)]
+pub enum Halt {
     /// A value has to be fetched first.
     NeedsRead,
     /// The request failed.
@@ -69,15 +71,39 @@ impl From<ResourceError> for Halt {
     }
 }
 
-/// A handler's result: the writes to apply in order, and the response. A conflict on any write
-/// reruns the handler.
+/// A function that reads or changes resources, such as `|view| tenants::get(view, name)`. It may run many times.
+pub trait Handler<T>: Fn(&mut View) -> Result<T, Halt> + Send + Sync {}
+
+impl<T, F: Fn(&mut View) -> Result<T, Halt> + Send + Sync> Handler<T> for F {}
+
+/// What a handler can return to its caller.
+pub trait Response: Clone + Send + Sync + 'static {}
+
+impl<T: Clone + Send + Sync + 'static> Response for T {}
+
+/// A change: the writes to apply in order, and the response. A conflict on any write reruns the handler.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome {
-    pub writes: Vec<Write>,
+#[must_use]
+pub struct Outcome<T = ()> {
+    pub(crate) writes: Vec<Write>,
     /// Sent only after all `writes` have succeeded, because a batch is not atomic. Their results
     /// are ignored.
-    pub cleanup: Vec<Write>,
-    pub response: Value,
+    pub(crate) cleanup: Vec<Write>,
+    /// The partitioned topic that the writes create. Partitions that they miss are created afterwards.
+    pub(crate) new_topic: Option<TopicName>,
+    pub(crate) response: T,
+}
+
+impl<T> Outcome<T> {
+    /// The same change, with another response.
+    pub fn with_response<U>(self, response: U) -> Outcome<U> {
+        Outcome {
+            writes: self.writes,
+            cleanup: self.cleanup,
+            new_topic: self.new_topic,
+            response,
+        }
+    }
 }
 
 /// A conditional put or delete.
@@ -154,14 +180,11 @@ impl Write {
 }
 
 /// An outcome without writes.
-pub(crate) fn respond(value: impl Into<Value>) -> Result<Outcome, Halt> {
-    Ok(Outcome {
-        response: value.into(),
-        ..Outcome::default()
-    })
+pub fn respond<T>(response: T) -> Result<Outcome<T>, Halt> {
+    Ok(change(Vec::new())?.with_response(response))
 }
 
-/// An outcome with writes and a null response.
+/// An outcome with writes and no response.
 pub(crate) fn change(writes: Vec<Write>) -> Result<Outcome, Halt> {
     Ok(Outcome {
         writes,
@@ -175,23 +198,23 @@ pub(crate) fn reject<T>(kind: ResourceErrorKind, text: impl Into<String>) -> Res
 
 /// The values read so far and the reads needed next.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub struct View {
     nodes: BTreeMap<String, Option<(Bytes, Stat)>>,
     children: BTreeMap<String, Vec<String>>,
-    pub pending_reads: Vec<MetadataRequest>,
+    pub(crate) pending_reads: Vec<MetadataRequest>,
     /// The broker's `maxTopicsPerNamespace`.
-    pub default_topics_max: u64,
+    pub(crate) default_topics_max: u64,
 }
 
 impl View {
     /// A key's value.
-    pub fn node(&mut self, path: &str) -> Result<Node, Halt> {
+    pub(crate) fn node(&mut self, path: &str) -> Result<Node, Halt> {
         Ok(self
             .with_stat(path)?
             .map(|(value, stat)| (value, stat.version)))
     }
 
-    pub fn with_stat(&mut self, path: &str) -> Result<Option<(Bytes, Stat)>, Halt> {
+    pub(crate) fn with_stat(&mut self, path: &str) -> Result<Option<(Bytes, Stat)>, Halt> {
         match self.nodes.get(path) {
             Some(node) => Ok(node.clone()),
             None => {
@@ -204,10 +227,10 @@ impl View {
         }
     }
 
-    /// Rejects the whole outcome if a value would grow beyond the limit. A larger value, which only
+    /// Rejects all writes if a value would grow beyond the limit. A larger value, which only
     /// the embedded store can hold, may still be reduced.
-    pub fn check_sizes(&self, outcome: Outcome) -> Result<Outcome, Halt> {
-        for Write { path, value, .. } in &outcome.writes {
+    pub(crate) fn check_sizes(&self, writes: &[Write]) -> Result<(), Halt> {
+        for Write { path, value, .. } in writes {
             let stored = self.nodes.get(path).and_then(Option::as_ref);
             let stored = stored.map_or(0, |(stored, _)| stored.len());
             let size = value.as_ref().map_or(0, Bytes::len);
@@ -217,11 +240,11 @@ impl View {
                 return reject(ResourceErrorKind::Precondition, text);
             }
         }
-        Ok(outcome)
+        Ok(())
     }
 
     /// The condition that a key has not changed since it was read.
-    pub fn unchanged(&mut self, path: String) -> Result<Condition, Halt> {
+    pub(crate) fn unchanged(&mut self, path: String) -> Result<Condition, Halt> {
         let expect = match self.node(&path)? {
             Some((_, version)) => Expect::Version(version),
             None => Expect::Absent,
@@ -230,7 +253,7 @@ impl View {
     }
 
     /// A key's value as JSON, and its version.
-    pub fn json(&mut self, path: &str) -> Result<Option<(Value, i64)>, Halt> {
+    pub(crate) fn json(&mut self, path: &str) -> Result<Option<(Value, i64)>, Halt> {
         let Some((value, version)) = self.node(path)? else {
             return Ok(None);
         };
@@ -244,7 +267,7 @@ impl View {
     }
 
     /// The names of the keys below a key, sorted.
-    pub fn children(&mut self, path: &str) -> Result<Vec<String>, Halt> {
+    pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, Halt> {
         match self.children.get(path) {
             Some(names) => Ok(names.clone()),
             None => {
@@ -257,17 +280,17 @@ impl View {
         }
     }
 
-    pub fn insert_node(&mut self, path: String, node: Option<(Bytes, Stat)>) {
+    pub(crate) fn insert_node(&mut self, path: String, node: Option<(Bytes, Stat)>) {
         self.nodes.insert(path, node);
     }
 
-    pub fn insert_children(&mut self, path: String, mut names: Vec<String>) {
+    pub(crate) fn insert_children(&mut self, path: String, mut names: Vec<String>) {
         names.sort();
         self.children.insert(path, names);
     }
 
     /// Drops all cached reads.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.nodes.clear();
         self.children.clear();
     }

@@ -7,7 +7,7 @@ use hulse_events::AdminOp;
 use hulse_load_manager::{SplitAlgorithm, TopicLoad, split_boundaries};
 use hulse_model::bundle::topic_hash;
 use hulse_model::{Bundle, BundleRange, Domain, NamespaceName};
-use hulse_resources::ResourceRequest;
+use hulse_resources::bundles;
 use std::sync::Arc;
 
 impl BrokerFacade {
@@ -127,11 +127,9 @@ impl BrokerFacade {
             .collect();
         let (algorithm, settings) = (algorithm.unwrap_or_default(), Default::default());
         let boundaries = split_boundaries(algorithm, bundle.range, &topics, &positions, &settings);
-        let request = ResourceRequest::SplitBundle {
-            bundle: bundle.clone(),
-            boundaries: boundaries.map_err(|error| ApiError::new(412, error.to_string()))?,
-        };
-        self.update_metadata(request).await?;
+        let boundaries = boundaries.map_err(|error| ApiError::new(412, error.to_string()))?;
+        self.change_metadata(|view| bundles::split(view, &bundle, &boundaries))
+            .await?;
         match unload {
             true => self.unload_bundle(bundle, None).await,
             false => Ok(()),

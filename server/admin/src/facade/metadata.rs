@@ -6,7 +6,10 @@ use crate::http::response::Empty;
 use hulse_broker::handle::ChangeFeed;
 use hulse_broker::{BrokerSettings, dynamic_configuration};
 use hulse_model::{Bundles, NamespaceName, TopicName};
-use hulse_resources::ResourceRequest;
+use hulse_resources::{
+    Handler, Outcome, ResourceOp, Response, namespaces, partitioned, policies, topic_policies,
+    topics,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -21,17 +24,31 @@ pub struct PartitionedTopicMetadata {
     properties: Map<String, Value>,
 }
 
+/// Gives stored JSON the type that its route returns.
+pub fn decode_stored<T: DeserializeOwned>(stored: impl Into<Value>) -> ApiResult<T> {
+    serde_json::from_value(stored.into())
+        .map_err(|error| ApiError::new(500, format!("the stored metadata is invalid: {error}")))
+}
+
 impl BrokerFacade {
-    /// Runs a metadata request and returns its result as `T`.
-    pub async fn metadata<T: DeserializeOwned>(&self, request: ResourceRequest) -> ApiResult<T> {
-        let result = self.0.context.resources.request(request).await?;
-        serde_json::from_value(result)
-            .map_err(|error| ApiError::new(500, format!("the stored metadata is invalid: {error}")))
+    /// Reads resources: `broker.read_metadata(|view| tenants::get(view, name))`.
+    pub async fn read_metadata<T: Response>(&self, handler: impl Handler<T>) -> ApiResult<T> {
+        let operation = ResourceOp::read(handler);
+        Ok(self.0.context.resources.run(operation).await?)
     }
 
-    /// Runs a metadata request that has no result.
-    pub async fn update_metadata(&self, request: ResourceRequest) -> ApiResult<Empty> {
-        self.0.context.resources.request(request).await?;
+    /// Changes resources, and returns the handler's response.
+    pub async fn change_metadata<T: Response>(
+        &self,
+        handler: impl Handler<Outcome<T>>,
+    ) -> ApiResult<T> {
+        let operation = ResourceOp::change(handler);
+        Ok(self.0.context.resources.run(operation).await?)
+    }
+
+    /// Like `change_metadata`, for a route that responds without content.
+    pub async fn update_metadata(&self, handler: impl Handler<Outcome>) -> ApiResult<Empty> {
+        self.change_metadata(handler).await?;
         Ok(Empty::NoContent)
     }
 
@@ -69,14 +86,16 @@ impl BrokerFacade {
 
     /// The settings with the dynamic configuration applied.
     pub async fn runtime_settings(&self) -> ApiResult<BrokerSettings> {
-        let stored = self.metadata(ResourceRequest::DynamicConfiguration).await?;
+        let stored = self
+            .read_metadata(hulse_resources::dynamic_configuration::get)
+            .await?;
         Ok(dynamic_configuration::apply(self.settings(), &stored).0)
     }
 
     /// The namespaces of a tenant.
     pub async fn namespaces(&self, tenant: String) -> ApiResult<Vec<NamespaceName>> {
-        let names: Vec<String> = self
-            .metadata(ResourceRequest::Namespaces { tenant })
+        let names = self
+            .read_metadata(|view| namespaces::list(view, &tenant))
             .await?;
         Ok(names
             .iter()
@@ -86,8 +105,8 @@ impl BrokerFacade {
 
     /// All policies of a namespace.
     pub async fn namespace_policies(&self, namespace: &NamespaceName) -> ApiResult<Value> {
-        let namespace = namespace.clone();
-        self.metadata(ResourceRequest::Policies { namespace }).await
+        self.read_metadata(|view| policies::get_all(view, namespace))
+            .await
     }
 
     /// One field of a namespace's policies.
@@ -96,16 +115,14 @@ impl BrokerFacade {
         namespace: &NamespaceName,
         field: &'static str,
     ) -> ApiResult<T> {
-        let namespace = namespace.clone();
-        let request = ResourceRequest::Policy { namespace, field };
-        self.metadata(request).await
+        let stored = self.read_metadata(|view| policies::get(view, namespace, field));
+        decode_stored(stored.await?)
     }
 
     /// A topic's own policies by scope, or null if it has none.
     pub async fn topic_policies(&self, topic: &TopicName) -> ApiResult<Value> {
-        let topic = topic.clone();
-        let request = ResourceRequest::TopicPolicies { topic };
-        self.metadata(request).await
+        self.read_metadata(|view| topic_policies::get(view, topic))
+            .await
     }
 
     /// The bundles of a namespace.
@@ -123,12 +140,9 @@ impl BrokerFacade {
         namespace: &NamespaceName,
         persistent: bool,
     ) -> ApiResult<Vec<TopicName>> {
-        let namespace = namespace.clone();
-        self.metadata(ResourceRequest::PartitionedTopics {
-            namespace,
-            persistent,
-        })
-        .await
+        let names =
+            self.read_metadata(|view| topics::list_partitioned(view, namespace, persistent));
+        decode_stored(names.await?)
     }
 
     /// The names of a namespace's persistent topics and partitions, sorted.
@@ -137,12 +151,8 @@ impl BrokerFacade {
         namespace: &NamespaceName,
         with_system_topics: bool,
     ) -> ApiResult<Vec<String>> {
-        let request = ResourceRequest::Topics {
-            namespace: namespace.clone(),
-            with_system_topics,
-            must_exist: true,
-        };
-        self.metadata(request).await
+        self.read_metadata(|view| topics::list(view, namespace, with_system_topics, true))
+            .await
     }
 
     /// The names of a namespace's non-persistent topics that were created explicitly or are in use
@@ -152,9 +162,8 @@ impl BrokerFacade {
             Some(cluster) => self.non_persistent_in_cluster(cluster, namespace).await?,
             None => self.local_non_persistent_topics(namespace).await?,
         };
-        let namespace = namespace.clone();
-        let request = ResourceRequest::NonPersistentTopics { namespace };
-        names.extend(self.metadata::<Vec<String>>(request).await?);
+        let created = self.read_metadata(|view| topics::list_non_persistent(view, namespace));
+        names.extend(created.await?);
         names.sort();
         names.dedup();
         Ok(names)
@@ -168,9 +177,10 @@ impl BrokerFacade {
     ) -> PartitionedTopicMetadata {
         let mut properties = Map::new();
         if partitions > 0 {
-            let topic = topic.clone();
-            let request = ResourceRequest::PartitionedProperties { topic };
-            properties = self.metadata(request).await.unwrap_or_default();
+            let stored = self
+                .read_metadata(|view| partitioned::properties(view, topic))
+                .await;
+            properties = stored.ok().flatten().unwrap_or_default();
         }
         PartitionedTopicMetadata {
             deleted: false,

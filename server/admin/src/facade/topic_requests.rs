@@ -12,7 +12,7 @@ use hulse_events::{AdminOp, AdminResult, BrokerError, EntrySelector, ErrorCode};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
-use hulse_resources::ResourceRequest;
+use hulse_resources::leases;
 use hulse_shard::DetailedTopicStats;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -131,11 +131,9 @@ impl BrokerFacade {
         // between, the next holder's steps for this topic wait behind this one, so this one cannot
         // reach a recreated topic. If the bundle moves, the shard refuses it.
         let mut _permit = None;
-        if let Some(lease) = call.lease.clone() {
+        if let Some(lease) = &call.lease {
             _permit = self.0.leased_calls.acquire(topic.as_str()).await;
-            let checked = self
-                .update_metadata(ResourceRequest::CheckLease { lease })
-                .await;
+            let checked = self.read_metadata(|view| leases::check(view, lease)).await;
             checked.map_err(|error| BrokerError::new(ErrorCode::MetadataError, error.reason()))?;
         }
         Ok(match &call.request {

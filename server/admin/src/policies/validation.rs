@@ -8,7 +8,7 @@ use crate::facade::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
 use hulse_entry_filter::Filter;
 use hulse_model::{NamespaceName, TopicName};
-use hulse_resources::{ResourceRequest, exceeds_retention};
+use hulse_resources::{clusters, exceeds_retention, tenants};
 use serde_json::{Value, json};
 
 /// Validates a namespace policy and returns it in the stored format. Null removes the policy.
@@ -195,10 +195,10 @@ async fn check_may_replicate(
 
 /// Rejects unknown cluster names.
 async fn check_clusters_exist(broker: &BrokerFacade, names: &Value) -> ApiResult<()> {
-    let known: Value = broker.metadata(ResourceRequest::Clusters).await?;
+    let known = broker.read_metadata(clusters::list).await?;
     let names = names.as_array().into_iter().flatten();
     let mut names = names.filter_map(Value::as_str);
-    match names.find(|name| !contains(&known, name)) {
+    match names.find(|name| !known.iter().any(|cluster| cluster == name)) {
         Some(name) => Err(ApiError::new(403, format!("Invalid cluster id: {name}"))),
         None => Ok(()),
     }
@@ -215,9 +215,8 @@ async fn check_no_peers(broker: &BrokerFacade, names: &Value) -> ApiResult<()> {
             .filter_map(Value::as_str)
     };
     for name in all().collect::<Vec<&str>>() {
-        let cluster = name.to_owned();
-        let data: Value = broker
-            .metadata(ResourceRequest::Cluster { cluster })
+        let data = broker
+            .read_metadata(|view| clusters::get(view, name))
             .await?;
         if let Some(peer) = all().find(|other| contains(&data["peerClusterNames"], other)) {
             let text = format!(
@@ -235,10 +234,9 @@ async fn check_tenant_allows(
     names: &Value,
 ) -> ApiResult<()> {
     let tenant = namespace.tenant();
-    let request = ResourceRequest::Tenant {
-        tenant: tenant.to_owned(),
-    };
-    let info: Value = broker.metadata(request).await?;
+    let info = broker
+        .read_metadata(|view| tenants::get(view, tenant))
+        .await?;
     let mut names = names
         .as_array()
         .into_iter()

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use hulse_model::NamespaceName;
-use hulse_resources::PlacementRequest;
+use hulse_resources::placement;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -28,12 +28,10 @@ async fn members(
     let missing = || ApiError::new(400, "Tenant should not be null");
     let tenant = query.tenant.ok_or_else(missing)?;
     caller.require_admin_of(&tenant)?;
-    let request = PlacementRequest::AntiAffinityNamespaces {
-        cluster: target.parameter("cluster").to_owned(),
-        tenant,
-        group: target.parameter("group").to_owned(),
-    };
-    broker.metadata(request.into()).await.map(Json)
+    let (cluster, group) = (target.parameter("cluster"), target.parameter("group"));
+    let members =
+        broker.read_metadata(|view| placement::group_members(view, cluster, &tenant, group));
+    members.await.map(Json)
 }
 
 /// The group name is plain text, not JSON.
@@ -41,9 +39,8 @@ pub(super) async fn get(
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
 ) -> ApiResult<String> {
-    let request = PlacementRequest::AntiAffinityGroup { namespace };
-    let group: Option<String> = broker.metadata(request.into()).await?;
-    Ok(group.unwrap_or_default())
+    let group = broker.read_metadata(|view| placement::group_of(view, &namespace));
+    Ok(group.await?.unwrap_or_default())
 }
 
 pub(super) async fn set(
@@ -70,6 +67,7 @@ async fn store(
     namespace: NamespaceName,
     group: Option<String>,
 ) -> ApiResult<Empty> {
-    let request = PlacementRequest::SetAntiAffinityGroup { namespace, group };
-    broker.update_metadata(request.into()).await
+    broker
+        .update_metadata(|view| placement::set_group(view, &namespace, group.as_deref()))
+        .await
 }

@@ -1,8 +1,8 @@
 //! The groups of bookies that hold a namespace's new ledgers.
 
 use super::prelude::*;
-use hulse_resources::PlacementRequest;
-use serde_json::{Value, json};
+use hulse_resources::placement;
+use serde_json::json;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -21,10 +21,10 @@ struct BookieAffinityGroupData {
 }
 
 async fn get(broker: BrokerFacade, Namespace(namespace): Namespace) -> ApiResult<Response> {
-    let request = PlacementRequest::BookieAffinity { namespace };
-    Ok(match broker.metadata(request.into()).await? {
-        Value::Null => Empty::NoContent.into_response(),
-        groups => Json(groups).into_response(),
+    let groups = broker.read_metadata(|view| placement::bookie_affinity(view, &namespace));
+    Ok(match groups.await? {
+        None => Empty::NoContent.into_response(),
+        Some(groups) => Json(groups).into_response(),
     })
 }
 
@@ -36,11 +36,9 @@ async fn set(
     let warning = (groups.is_some() && broker.cluster().is_none())
         .then(|| "stored, but a standalone broker has no bookies to choose from".to_owned());
     let groups = json!(groups);
-    let request = PlacementRequest::SetBookieAffinity { namespace, groups };
-    Ok(Warned(
-        broker.update_metadata(request.into()).await?,
-        warning,
-    ))
+    let update =
+        broker.update_metadata(|view| placement::set_bookie_affinity(view, &namespace, &groups));
+    Ok(Warned(update.await?, warning))
 }
 
 async fn remove(broker: BrokerFacade, namespace: Namespace) -> ApiResult<Warned<Empty>> {

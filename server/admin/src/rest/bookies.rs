@@ -1,7 +1,7 @@
 //! The bookies of a cluster and their racks, over which ensembles spread.
 
 use super::prelude::*;
-use hulse_resources::PlacementRequest;
+use hulse_resources::placement;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -39,8 +39,7 @@ async fn list(broker: BrokerFacade) -> ApiResult<Json<Value>> {
 }
 
 async fn racks(broker: BrokerFacade) -> ApiResult<Json<Racks>> {
-    let request = PlacementRequest::Racks;
-    broker.metadata(request.into()).await.map(Json)
+    decode_stored(broker.read_metadata(placement::racks).await?).map(Json)
 }
 
 async fn get_rack(broker: BrokerFacade, target: Target) -> ApiResult<Json<BookieInfo>> {
@@ -64,20 +63,18 @@ async fn set_rack(
                     because region-aware placement is not implemented";
         return Err(ApiError::new(412, text));
     }
-    let request = PlacementRequest::SetRack {
-        bookie: target.parameter("bookie").to_owned(),
-        rack: Some((group, json!(info))),
-    };
-    broker.update_metadata(request.into()).await
+    let (bookie, rack) = (target.parameter("bookie"), (group, json!(info)));
+    broker
+        .change_metadata(|view| placement::set_rack(view, bookie, Some(&rack)))
+        .await?;
+    Ok(Empty::NoContent)
 }
 
 async fn delete_rack(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
     let bookie = target.parameter("bookie");
-    let request = PlacementRequest::SetRack {
-        bookie: bookie.to_owned(),
-        rack: None,
-    };
-    let existed: bool = broker.metadata(request.into()).await?;
+    let existed = broker
+        .change_metadata(|view| placement::set_rack(view, bookie, None))
+        .await?;
     existed
         .then_some(Empty::NoContent)
         .ok_or_else(|| not_found(bookie))

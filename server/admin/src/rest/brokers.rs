@@ -6,6 +6,7 @@ use crate::http::redirect;
 use axum::http::{StatusCode, Uri};
 use hulse_broker::handle::Urls;
 use hulse_model::Bundle;
+use hulse_resources::clusters;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[rustfmt::skip]
@@ -87,9 +88,10 @@ async fn list_of_cluster(
         return Ok(list(broker).await?.into_response());
     }
     let no_url = ApiError::new(412, format!("Cluster {cluster} has no serviceUrl"));
-    let data: ClusterData = broker
-        .metadata(ResourceRequest::Cluster { cluster })
+    let stored = broker
+        .read_metadata(|view| clusters::get(view, &cluster))
         .await?;
+    let data: ClusterData = decode_stored(stored)?;
     let urls = Urls {
         plain: data.service_url.filter(|url| !url.is_empty()),
         tls: data.service_url_tls.filter(|url| !url.is_empty()),

@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use axum::http::Method;
+use hulse_resources::clusters;
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
@@ -60,12 +61,12 @@ struct MigrationQuery {
     migrated: Flag,
 }
 
-fn cluster(target: &Target) -> String {
-    target.parameter("cluster").to_owned()
+fn cluster(target: &Target) -> &str {
+    target.parameter("cluster")
 }
 
 async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
-    let mut names: Vec<String> = broker.metadata(ResourceRequest::Clusters).await?;
+    let mut names = broker.read_metadata(clusters::list).await?;
     // Pulsar reserves this name, and older releases of it have stored such a cluster.
     names.retain(|name| name != "global");
     Ok(Json(names))
@@ -73,8 +74,10 @@ async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
 
 async fn get(broker: BrokerFacade, target: Target) -> ApiResult<Json<ClusterData>> {
     let cluster = cluster(&target);
-    let request = ResourceRequest::Cluster { cluster };
-    broker.metadata(request).await.map(Json)
+    broker
+        .read_metadata(|view| clusters::get(view, cluster))
+        .await
+        .map(Json)
 }
 
 /// PUT creates a cluster and POST updates one.
@@ -86,12 +89,10 @@ async fn put(
 ) -> ApiResult<Empty> {
     let data = data.ok_or_else(|| ApiError::new(400, "cluster data is required"))?;
     check_urls(&data)?;
-    let request = ResourceRequest::PutCluster {
-        cluster: cluster(&target),
-        data,
-        must_be_new: method == PUT,
-    };
-    broker.update_metadata(request).await.and(Ok(Empty::Ok))
+    broker
+        .change_metadata(|view| clusters::put(view, cluster(&target), &data, method == PUT))
+        .await?;
+    Ok(Empty::Ok)
 }
 
 fn check_urls(data: &ClusterData) -> ApiResult<()> {
@@ -117,8 +118,9 @@ fn check_urls(data: &ClusterData) -> ApiResult<()> {
 
 async fn delete(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
     let cluster = cluster(&target);
-    let request = ResourceRequest::DeleteCluster { cluster };
-    broker.update_metadata(request).await
+    broker
+        .update_metadata(|view| clusters::delete(view, cluster))
+        .await
 }
 
 async fn peers(broker: BrokerFacade, target: Target) -> ApiResult<JsonOrEmpty<Value>> {
@@ -133,14 +135,15 @@ async fn set_peers(
     JsonBody(peers): JsonBody<Option<Vec<String>>>,
 ) -> ApiResult<Empty> {
     let cluster = cluster(&target);
-    let request = ResourceRequest::SetPeers { cluster, peers };
-    broker.update_metadata(request).await
+    broker
+        .update_metadata(|view| clusters::set_peers(view, cluster, peers.as_deref()))
+        .await
 }
 
 async fn migration(broker: BrokerFacade, target: Target) -> ApiResult<Json<ClusterPolicies>> {
     let cluster = cluster(&target);
-    let request = ResourceRequest::Migration { cluster };
-    broker.metadata(request).await.map(Json)
+    let stored = broker.read_metadata(|view| clusters::migration(view, cluster));
+    decode_stored(stored.await?).map(Json)
 }
 
 /// Unlike Pulsar, rejects a migration without a broker URL, which would strand clients.
@@ -156,12 +159,12 @@ async fn set_migration(
         return Err(ApiError::new(400, "Cluster url must not be empty"));
     }
     check_urls(&json!(urls))?;
-    let request = ResourceRequest::SetMigration {
-        cluster: cluster(&target),
-        policies: json!(ClusterPolicies {
-            migrated,
-            migrated_cluster_url: urls,
-        }),
-    };
-    broker.update_metadata(request).await.and(Ok(Empty::Ok))
+    let policies = json!(ClusterPolicies {
+        migrated,
+        migrated_cluster_url: urls
+    });
+    broker
+        .change_metadata(|view| clusters::set_migration(view, cluster(&target), &policies))
+        .await?;
+    Ok(Empty::Ok)
 }

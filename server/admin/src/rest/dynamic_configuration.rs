@@ -3,6 +3,7 @@
 use super::prelude::*;
 use hulse_broker::BrokerSettings;
 use hulse_broker::dynamic_configuration::{READ_AT_START, set};
+use hulse_resources::dynamic_configuration;
 use hulse_session::Principal;
 
 #[rustfmt::skip]
@@ -27,9 +28,8 @@ async fn runtime(broker: BrokerFacade) -> ApiResult<Json<Properties>> {
 
 /// Leaves out what other programs stored and this broker ignores, which may be secrets.
 async fn values(broker: BrokerFacade) -> ApiResult<Json<Properties>> {
-    let stored: Properties = broker
-        .metadata(ResourceRequest::DynamicConfiguration)
-        .await?;
+    let stored: Properties =
+        decode_stored(broker.read_metadata(dynamic_configuration::get).await?)?;
     let mut settings = broker.settings().clone();
     let show = |(key, value): (String, String)| {
         let accepted = set(&mut settings, &key, &value).ok()?;
@@ -53,9 +53,9 @@ async fn update(broker: BrokerFacade, caller: Caller, target: Target) -> ApiResu
         true => (READ_AT_START.contains(&key))
             .then(|| format!("stored; each broker reads {key} when it starts")),
     };
-    let (key, value) = (key.to_owned(), Some(value.to_owned()));
-    let request = ResourceRequest::SetDynamicConfiguration { key, value };
-    broker.update_metadata(request).await?;
+    broker
+        .change_metadata(|view| dynamic_configuration::set(view, key, Some(value)))
+        .await?;
     Ok(Warned(Empty::Ok, warning))
 }
 
@@ -83,6 +83,8 @@ async fn delete(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
     if !broker.settings().dynamic.contains(&key) {
         return Err(ApiError::new(412, "Can't delete non-dynamic configuration"));
     }
-    let request = ResourceRequest::SetDynamicConfiguration { key, value: None };
-    broker.update_metadata(request).await.and(Ok(Empty::Ok))
+    broker
+        .change_metadata(|view| dynamic_configuration::set(view, &key, None))
+        .await?;
+    Ok(Empty::Ok)
 }

@@ -1,7 +1,7 @@
 //! Failure domains: sets of brokers over which the namespaces of an anti-affinity group spread.
 
 use super::prelude::*;
-use hulse_resources::PlacementRequest;
+use hulse_resources::placement;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -22,17 +22,15 @@ struct FailureDomain {
 }
 
 async fn list(broker: BrokerFacade, target: Target) -> ApiResult<Json<Value>> {
-    let cluster = target.parameter("cluster").to_owned();
-    let request = PlacementRequest::FailureDomains { cluster };
-    broker.metadata(request.into()).await.map(Json)
+    let cluster = target.parameter("cluster");
+    let domains = broker.read_metadata(|view| placement::failure_domains(view, cluster));
+    Ok(Json(domains.await?.into()))
 }
 
 async fn get(broker: BrokerFacade, target: Target) -> ApiResult<Json<Value>> {
-    let request = PlacementRequest::FailureDomain {
-        cluster: target.parameter("cluster").to_owned(),
-        name: target.parameter("domainName").to_owned(),
-    };
-    broker.metadata(request.into()).await.map(Json)
+    let (cluster, name) = (target.parameter("cluster"), target.parameter("domainName"));
+    let domain = broker.read_metadata(|view| placement::failure_domain(view, cluster, name));
+    domain.await.map(Json)
 }
 
 async fn set(
@@ -48,10 +46,8 @@ async fn delete(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
 }
 
 async fn store(broker: &BrokerFacade, target: &Target, domain: Option<Value>) -> ApiResult<Empty> {
-    let request = PlacementRequest::SetFailureDomain {
-        cluster: target.parameter("cluster").to_owned(),
-        name: target.parameter("domainName").to_owned(),
-        domain,
-    };
-    broker.update_metadata(request.into()).await
+    let (cluster, name) = (target.parameter("cluster"), target.parameter("domainName"));
+    broker
+        .update_metadata(|view| placement::set_failure_domain(view, cluster, name, domain.as_ref()))
+        .await
 }

@@ -4,7 +4,7 @@ use super::prelude::*;
 use futures_util::{StreamExt, stream};
 use hulse_load_manager::IsolationPolicy;
 use hulse_model::NamespaceName;
-use hulse_resources::PlacementRequest;
+use hulse_resources::placement;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,9 +83,9 @@ impl PolicyData {
 }
 
 async fn policies(broker: &BrokerFacade, target: &Target) -> ApiResult<Policies> {
-    let cluster = target.parameter("cluster").to_owned();
-    let request = PlacementRequest::IsolationPolicies { cluster };
-    broker.metadata(request.into()).await
+    let cluster = target.parameter("cluster");
+    let stored = broker.read_metadata(|view| placement::isolation_policies(view, cluster));
+    decode_stored(stored.await?)
 }
 
 async fn list(broker: BrokerFacade, target: Target) -> ApiResult<Json<Policies>> {
@@ -190,13 +190,13 @@ async fn store(
     target: &Target,
     policy: Option<Value>,
 ) -> ApiResult<Option<PolicyData>> {
-    let request = PlacementRequest::SetIsolationPolicy {
-        cluster: target.parameter("cluster").to_owned(),
-        name: target.parameter("policyName").to_owned(),
-        policy,
-    };
-    let previous: Value = broker.metadata(request.into()).await?;
-    Ok(serde_json::from_value(previous).ok())
+    let (cluster, name) = (target.parameter("cluster"), target.parameter("policyName"));
+    let previous = broker.change_metadata(|view| {
+        placement::set_isolation_policy(view, cluster, name, policy.as_ref())
+    });
+    Ok(previous
+        .await?
+        .and_then(|previous| serde_json::from_value(previous).ok()))
 }
 
 /// Has the owned bundles of some namespaces placed again. A standalone broker keeps them.

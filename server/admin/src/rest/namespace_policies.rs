@@ -8,7 +8,7 @@ use crate::policies::backlog_quota::{QUOTAS, check_quota_type, normalize_quota, 
 use crate::policies::validation::validate_namespace_policy;
 use crate::policies::{LEGACY_ALIAS, Policy, warn_if_unenforced};
 use hulse_model::NamespaceName;
-use hulse_resources::AUTO_UPDATE_IS_SET;
+use hulse_resources::{AUTO_UPDATE_IS_SET, policies};
 use serde_json::{Map, Value};
 
 #[rustfmt::skip]
@@ -153,12 +153,8 @@ async fn set_field(
     value: Value,
 ) -> ApiResult<Warned<Empty>> {
     let warning = warn_if_unenforced(&broker.current_settings(), &namespace, &[field], &value);
-    let request = ResourceRequest::SetPolicy {
-        namespace,
-        field,
-        value,
-    };
-    Ok(Warned(broker.update_metadata(request).await?, warning))
+    let update = broker.update_metadata(|view| policies::set(view, &namespace, field, &value));
+    Ok(Warned(update.await?, warning))
 }
 
 /// Sets one entry of map-valued policies. Null removes it.
@@ -170,10 +166,8 @@ pub(super) async fn set_entries(
     value: Value,
 ) -> ApiResult<Warned<Empty>> {
     let warning = warn_if_unenforced(&broker.current_settings(), &namespace, fields, &value);
-    let request = ResourceRequest::SetPolicyEntries {
-        namespace,
-        fields: fields.to_vec(),
-        entries: Map::from_iter([(key.to_owned(), value)]),
-    };
-    Ok(Warned(broker.update_metadata(request).await?, warning))
+    let entries = Map::from_iter([(key.to_owned(), value)]);
+    let update =
+        broker.update_metadata(|view| policies::set_entries(view, &namespace, fields, &entries));
+    Ok(Warned(update.await?, warning))
 }

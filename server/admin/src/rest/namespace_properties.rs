@@ -2,6 +2,7 @@
 
 use super::namespace_policies::set_entries;
 use super::prelude::*;
+use hulse_resources::policies;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -35,21 +36,16 @@ async fn update(
     JsonBody(changes): JsonBody<NamespaceProperties>,
 ) -> ApiResult<Empty> {
     let entries = changes.into_iter().map(|(key, value)| (key, value.into()));
-    let request = ResourceRequest::SetPolicyEntries {
-        namespace,
-        fields: vec![FIELD],
-        entries: entries.collect(),
-    };
-    broker.update_metadata(request).await
+    let entries = entries.collect();
+    broker
+        .update_metadata(|view| policies::set_entries(view, &namespace, &[FIELD], &entries))
+        .await
 }
 
 async fn clear(broker: BrokerFacade, Namespace(namespace): Namespace) -> ApiResult<Empty> {
-    let request = ResourceRequest::SetPolicy {
-        namespace,
-        field: FIELD,
-        value: Value::Null,
-    };
-    broker.update_metadata(request).await
+    broker
+        .update_metadata(|view| policies::set(view, &namespace, FIELD, &Value::Null))
+        .await
 }
 
 async fn get(broker: BrokerFacade, namespace: Namespace, target: Target) -> ApiResult<Response> {

@@ -7,7 +7,7 @@ use crate::workflows::Sharing;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use hulse_broker::handle::Urls;
-use hulse_resources::is_default;
+use hulse_resources::{clusters, is_default, namespaces, policies};
 use serde_json::Value;
 
 #[rustfmt::skip]
@@ -30,9 +30,8 @@ struct TopicsQuery {
 }
 
 async fn list(broker: BrokerFacade, target: Target) -> ApiResult<Json<Vec<String>>> {
-    let tenant = target.parameter("tenant").to_owned();
-    let request = ResourceRequest::Namespaces { tenant };
-    broker.metadata(request).await.map(Json)
+    let names = broker.read_metadata(|view| namespaces::list(view, target.parameter("tenant")));
+    names.await.map(Json)
 }
 
 async fn policies(broker: BrokerFacade, Namespace(namespace): Namespace) -> ApiResult<Json<Value>> {
@@ -53,13 +52,11 @@ async fn create(
         given.filter(|(field, value)| !is_enforced(settings, field) && !is_default(field, value));
     let unenforced: Vec<&str> = unenforced.map(|(field, _)| field.as_str()).collect();
     let warning = warn_unenforced(&namespace, &unenforced);
-    let request = ResourceRequest::CreateNamespace {
-        namespace,
-        policies: Some(policies),
-        default_cluster: settings.cluster.clone(),
-        bundles: settings.namespace_bundles,
-    };
-    Ok(Warned(broker.update_metadata(request).await?, warning))
+    let (cluster, bundles) = (&settings.cluster, settings.namespace_bundles);
+    let update = broker.update_metadata(|view| {
+        namespaces::create(view, &namespace, Some(&policies), cluster, bundles)
+    });
+    Ok(Warned(update.await?, warning))
 }
 
 async fn delete(
@@ -74,8 +71,10 @@ async fn delete(
         && let Some(cluster) = clusters.pop_first()
         && clusters.is_empty()
     {
-        let request = ResourceRequest::Cluster { cluster };
-        let record: Value = api.broker.metadata(request).await?;
+        let record = api
+            .broker
+            .read_metadata(|view| clusters::get(view, &cluster))
+            .await?;
         let url = |field| record[field].as_str().map(str::to_owned);
         let urls = Urls {
             plain: url("serviceUrl"),
@@ -111,10 +110,7 @@ async fn set_migrated(
     Namespace(namespace): Namespace,
     JsonBody(migrated): JsonBody<bool>,
 ) -> ApiResult<Empty> {
-    let request = ResourceRequest::SetPolicy {
-        namespace,
-        field: "migrated",
-        value: migrated.into(),
-    };
-    broker.update_metadata(request).await
+    broker
+        .update_metadata(|view| policies::set(view, &namespace, "migrated", &migrated.into()))
+        .await
 }

@@ -5,7 +5,7 @@ use crate::facade::PartitionedTopicMetadata;
 use crate::http::json;
 use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::{Domain, TopicName};
-use hulse_resources::TOPIC_EXISTS;
+use hulse_resources::{TOPIC_EXISTS, topics};
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
@@ -69,11 +69,10 @@ async fn list(
     target: Target,
     Query(query): Query<ListQuery>,
 ) -> ApiResult<Json<Vec<String>>> {
-    let request = ResourceRequest::PartitionedTopics {
-        namespace,
-        persistent: target.domain() == Some(Domain::Persistent),
-    };
-    let mut names: Vec<String> = broker.metadata(request).await?;
+    let persistent = target.domain() == Some(Domain::Persistent);
+    let mut names = broker
+        .read_metadata(|view| topics::list_partitioned(view, &namespace, persistent))
+        .await?;
     names.retain(|name| name != COORDINATOR_TOPIC || query.include_system_topic.is_true());
     Ok(Json(names))
 }
@@ -105,15 +104,15 @@ async fn create(
             return Err(ApiError::new(409, TOPIC_EXISTS));
         }
     }
-    let request = ResourceRequest::CreatePartitioned {
-        topic: topic.clone(),
-        partitions: body.count(),
-        limit: broker.current_settings().partitions_per_topic_max,
-        properties: json!(body.properties),
-        // Apache Pulsar's replicator can open a producer on a partition before this call arrives.
-        adopts_partitions: query.create_local_topic_only.is_true(),
-    };
-    broker.update_metadata(request).await?;
+    let (count, properties) = (body.count(), json!(body.properties));
+    let limit = broker.current_settings().partitions_per_topic_max;
+    // Apache Pulsar's replicator can open a producer on a partition before this call arrives.
+    let adopts_partitions = query.create_local_topic_only.is_true();
+    broker
+        .change_metadata(|view| {
+            topics::create_partitioned(view, &topic, count, limit, &properties, adopts_partitions)
+        })
+        .await?;
     if !query.create_local_topic_only.is_true() {
         broker.replicate_partitions(vec![topic]).await;
     }

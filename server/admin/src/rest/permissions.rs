@@ -3,7 +3,7 @@
 use super::prelude::*;
 use crate::policies::warn_if_authorization_disabled;
 use hulse_model::{NamespaceName, TopicName};
-use hulse_resources::TopicGrant;
+use hulse_resources::{TopicGrant, permissions};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,8 +50,8 @@ async fn list(
     target: Target,
 ) -> ApiResult<Json<Grants>> {
     let topic = existing_topic(&broker, &target).await?;
-    let request = ResourceRequest::Permissions { namespace, topic };
-    broker.metadata(request).await.map(Json)
+    let grants = broker.read_metadata(|view| permissions::list(view, &namespace, topic.as_deref()));
+    decode_stored(grants.await?).map(Json)
 }
 
 async fn list_by_subscription(
@@ -70,8 +70,8 @@ async fn grant(
 ) -> ApiResult<Warned<Empty>> {
     let actions = actions.ok_or_else(|| ApiError::new(400, "Actions should not be null"))?;
     let warning = warn_if_authorization_disabled(broker.settings(), &namespace);
-    let request = set_request(&broker, namespace, &target, actions.into()).await?;
-    Ok(Warned(broker.update_metadata(request).await?, warning))
+    let update = set_actions(&broker, namespace, &target, actions.into());
+    Ok(Warned(update.await?, warning))
 }
 
 async fn revoke(
@@ -79,8 +79,7 @@ async fn revoke(
     Namespace(namespace): Namespace,
     target: Target,
 ) -> ApiResult<Empty> {
-    let request = set_request(&broker, namespace, &target, Value::Null).await?;
-    broker.update_metadata(request).await
+    set_actions(&broker, namespace, &target, Value::Null).await
 }
 
 async fn grant_on_subscription(
@@ -91,12 +90,10 @@ async fn grant_on_subscription(
 ) -> ApiResult<Warned<Empty>> {
     let roles = roles.ok_or_else(|| ApiError::new(400, "Roles should not be null"))?;
     let warning = warn_if_authorization_disabled(broker.settings(), &namespace);
-    let request = ResourceRequest::SetSubscriptionRoles {
-        namespace,
-        subscription,
-        roles,
-    };
-    Ok(Warned(broker.update_metadata(request).await?, warning))
+    let update = broker.update_metadata(|view| {
+        permissions::set_subscription_roles(view, &namespace, &subscription, &roles)
+    });
+    Ok(Warned(update.await?, warning))
 }
 
 async fn revoke_on_subscription(
@@ -105,13 +102,12 @@ async fn revoke_on_subscription(
     Subscription(subscription): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
-    let role = target.parameter("role").to_owned();
-    let request = ResourceRequest::RemoveSubscriptionRole {
-        namespace,
-        subscription,
-        role,
-    };
-    broker.update_metadata(request).await
+    let role = target.parameter("role");
+    broker
+        .update_metadata(|view| {
+            permissions::remove_subscription_role(view, &namespace, &subscription, role)
+        })
+        .await
 }
 
 async fn grant_on_topics(
@@ -163,26 +159,25 @@ async fn set_on_topics(
     for topic in topics {
         broker.partition_count(topic, false).await?;
     }
-    let request = ResourceRequest::SetTopicPermissions {
-        namespace: namespace.clone(),
-        grants,
-    };
-    broker.update_metadata(request).await?;
+    broker
+        .change_metadata(|view| permissions::set_on_topics(view, &namespace, &grants))
+        .await?;
     Ok(namespace)
 }
 
-async fn set_request(
+async fn set_actions(
     broker: &BrokerFacade,
     namespace: NamespaceName,
     target: &Target,
     actions: Value,
-) -> ApiResult<ResourceRequest> {
-    Ok(ResourceRequest::SetPermission {
-        namespace,
-        topic: existing_topic(broker, target).await?,
-        role: target.parameter("role").to_owned(),
-        actions,
-    })
+) -> ApiResult<Empty> {
+    let topic = existing_topic(broker, target).await?;
+    let role = target.parameter("role");
+    broker
+        .update_metadata(|view| {
+            permissions::set(view, &namespace, topic.as_deref(), role, &actions)
+        })
+        .await
 }
 
 /// The name of the topic in the path, if there is one. Fails if that topic does not exist.

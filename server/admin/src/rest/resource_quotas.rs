@@ -3,7 +3,7 @@
 use super::prelude::*;
 use hulse_load_manager::ResourceQuota;
 use hulse_model::paths;
-use hulse_resources::PlacementRequest;
+use hulse_resources::placement;
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
@@ -29,8 +29,10 @@ async fn path(broker: &BrokerFacade, target: &Target) -> ApiResult<String> {
 
 async fn get(broker: BrokerFacade, target: Target) -> ApiResult<Json<ResourceQuota>> {
     let path = path(&broker, &target).await?;
-    let request = PlacementRequest::Quota { path };
-    let quota: Option<ResourceQuota> = broker.metadata(request.into()).await?;
+    let stored = broker
+        .read_metadata(|view| placement::quota(view, &path))
+        .await?;
+    let quota: Option<ResourceQuota> = decode_stored(stored)?;
     Ok(Json(quota.unwrap_or(ResourceQuota::INITIAL)))
 }
 
@@ -48,6 +50,7 @@ async fn delete(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
 
 async fn store(broker: &BrokerFacade, target: &Target, quota: Option<Value>) -> ApiResult<Empty> {
     let path = path(broker, target).await?;
-    let request = PlacementRequest::SetQuota { path, quota };
-    broker.update_metadata(request.into()).await
+    broker
+        .update_metadata(|view| placement::set_quota(view, &path, quota.as_ref()))
+        .await
 }

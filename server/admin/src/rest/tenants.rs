@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use axum::http::Method;
+use hulse_resources::tenants;
 use serde_json::json;
 
 #[rustfmt::skip]
@@ -22,13 +23,12 @@ struct TenantInfo {
 }
 
 async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
-    broker.metadata(ResourceRequest::Tenants).await.map(Json)
+    broker.read_metadata(tenants::list).await.map(Json)
 }
 
 async fn get(broker: BrokerFacade, target: Target) -> ApiResult<Json<TenantInfo>> {
-    let tenant = target.parameter("tenant").to_owned();
-    let request = ResourceRequest::Tenant { tenant };
-    broker.metadata(request).await.map(Json)
+    let stored = broker.read_metadata(|view| tenants::get(view, target.parameter("tenant")));
+    decode_stored(stored.await?).map(Json)
 }
 
 /// PUT creates a tenant and POST updates one.
@@ -38,12 +38,10 @@ async fn put(
     target: Target,
     JsonBody(info): JsonBody<Option<TenantInfo>>,
 ) -> ApiResult<Empty> {
-    let request = ResourceRequest::PutTenant {
-        tenant: target.parameter("tenant").to_owned(),
-        info: json!(info),
-        must_be_new: method == PUT,
-    };
-    broker.update_metadata(request).await
+    let (tenant, info) = (target.parameter("tenant"), json!(info));
+    broker
+        .update_metadata(|view| tenants::put(view, tenant, &info, method == PUT))
+        .await
 }
 
 async fn delete(api: Api, target: Target, Query(query): Query<ForceQuery>) -> ApiResult<Empty> {
@@ -65,6 +63,7 @@ async fn delete(api: Api, target: Target, Query(query): Query<ForceQuery>) -> Ap
             api.workflows.delete_namespace(namespace, true).await?;
         }
     }
-    let request = ResourceRequest::DeleteTenant { tenant };
-    broker.update_metadata(request).await
+    broker
+        .update_metadata(|view| tenants::delete(view, &tenant))
+        .await
 }

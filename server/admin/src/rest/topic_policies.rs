@@ -15,6 +15,7 @@ use axum::body::Bytes;
 use axum::http::Method;
 use hulse_model::TopicName;
 use hulse_resources::policy_table::{EmptyBody, Unset};
+use hulse_resources::topic_policies;
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
@@ -62,8 +63,9 @@ impl PolicyQuery {
 }
 
 async fn remove_all(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
-    let request = ResourceRequest::DeleteTopicPolicies { topic };
-    broker.update_metadata(request).await
+    broker
+        .update_metadata(|view| topic_policies::delete(view, &topic))
+        .await
 }
 
 async fn get(
@@ -155,14 +157,12 @@ async fn set(
         }
     }
     let warning = warn_if_unenforced(&broker.current_settings(), &topic, &[entry.field], &value);
-    let request = ResourceRequest::SetTopicPolicy {
-        topic: topic.clone(),
-        is_global: query.is_global.is_true(),
-        field: entry.field,
-        key: entry.key,
-        value,
-    };
-    broker.update_metadata(request).await?;
+    let (is_global, key) = (query.is_global.is_true(), entry.key.as_deref());
+    broker
+        .change_metadata(|view| {
+            topic_policies::set(view, &topic, is_global, (entry.field, key), &value)
+        })
+        .await?;
     if policy.field == "replication_clusters" {
         broker.replicate_partitions(vec![topic]).await;
     }

@@ -4,6 +4,7 @@
 use super::prelude::*;
 use hulse_events::{AdminOp, AdminResult};
 use hulse_model::TopicName;
+use hulse_resources::partitioned;
 use serde_json::Value;
 
 #[rustfmt::skip]
@@ -27,8 +28,8 @@ struct RemoveQuery {
 async fn get(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<JsonOrEmpty<Value>> {
     require_persistent(&topic, 406, NOT_PERSISTENT)?;
     if broker.partition_count(&topic, false).await? > 0 {
-        let request = ResourceRequest::PartitionedProperties { topic };
-        return broker.metadata(request).await.map(JsonOrEmpty);
+        let stored = broker.read_metadata(|view| partitioned::properties(view, &topic));
+        return Ok(JsonOrEmpty(stored.await?.map(Value::from)));
     }
     match broker.execute(&topic, AdminOp::TopicProperties).await? {
         AdminResult::Properties { properties, .. } => {
@@ -84,8 +85,9 @@ pub(super) async fn change_properties(
         return Ok(Empty::NoContent);
     }
     if broker.partition_count(&topic, false).await? > 0 {
-        let request = ResourceRequest::ChangePartitionedProperties { topic, changes };
-        return broker.update_metadata(request).await;
+        return broker
+            .update_metadata(|view| partitioned::change_properties(view, &topic, &changes))
+            .await;
     }
     let op = AdminOp::ChangeTopicProperties { changes };
     broker.execute(&topic, op).await?;

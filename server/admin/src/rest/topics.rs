@@ -5,7 +5,7 @@ use super::topic_properties::{change_properties, refuse_shadow, to_changes};
 use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::bundle::topic_hash;
 use hulse_model::{BundleRange, Domain, TopicName};
-use hulse_resources::{TOPIC_EXISTS, is_coordinator};
+use hulse_resources::{TOPIC_EXISTS, is_coordinator, topics};
 use hulse_topic::{is_broker_property, validate_topic_properties};
 
 #[rustfmt::skip]
@@ -70,10 +70,9 @@ async fn create(
             Err(error) => return Err(error),
         }
     }
-    let request = ResourceRequest::CreateTopic {
-        topic: topic.clone(),
-    };
-    broker.update_metadata(request).await?;
+    broker
+        .change_metadata(|view| topics::create(view, &topic))
+        .await?;
     if !is_persistent {
         return Ok(Empty::NoContent);
     }

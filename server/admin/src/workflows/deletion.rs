@@ -6,7 +6,7 @@ use crate::http::error::{ApiError, ApiResult};
 use hulse_events::topic_state::{Deletion, TopicState};
 use hulse_events::{AdminOp, ErrorCode, SchemaRequest, schema_owner};
 use hulse_model::{Domain, TopicName, paths};
-use hulse_resources::ResourceRequest;
+use hulse_resources::{permissions, topic_policies, topic_state, topics};
 use hulse_schema_registry::registry::schema_id;
 
 /// When a topic is deleted.
@@ -43,10 +43,10 @@ impl Workflows {
 impl BrokerFacade {
     /// Fails if the topic is inherited from Apache Pulsar, and the takeover is not finished.
     pub(crate) async fn check_not_held(&self, topic: &TopicName) -> ApiResult<()> {
-        let (namespace, topic) = (topic.namespace().clone(), Some(topic.clone()));
-        self.update_metadata(ResourceRequest::CheckNotHeld { namespace, topic })
-            .await
-            .map(drop)
+        self.read_metadata(|view| {
+            topic_policies::check_not_held(view, topic.namespace(), Some(topic))
+        })
+        .await
     }
 }
 
@@ -57,11 +57,9 @@ impl LeasedTopic {
         force: bool,
     ) -> ApiResult<()> {
         let (broker, topic) = (&self.broker, &self.topic);
-        let kind = ResourceRequest::CheckKind {
-            topic: topic.clone(),
-            is_partitioned,
-        };
-        broker.update_metadata(kind).await?;
+        broker
+            .read_metadata(|view| topics::check_kind(view, topic, is_partitioned))
+            .await?;
         broker.check_not_held(topic).await?;
         if topic.partition().is_some() {
             // Only its log is its own, and a load completes the deletion of that.
@@ -98,12 +96,10 @@ impl LeasedTopic {
     /// Whether `base` or any partition of it has a log. Clients can create partitions that no metadata
     /// counts, so this lists the namespace.
     async fn has_logs_under(&self, base: &TopicName) -> ApiResult<bool> {
-        let list = ResourceRequest::Topics {
-            namespace: base.namespace().clone(),
-            with_system_topics: true,
-            must_exist: false,
-        };
-        let mut names: Vec<String> = self.broker.metadata(list).await?;
+        let list = self
+            .broker
+            .read_metadata(|view| topics::list(view, base.namespace(), true, false));
+        let mut names = list.await?;
         names.retain(|name| name.starts_with(base.as_str()));
         let mut topics = names.iter().flat_map(|name| TopicName::parse(name));
         Ok(topics.any(|topic| topic.base() == base.as_str()))
@@ -119,25 +115,21 @@ impl LeasedTopic {
 
     /// Fails with 412, and leaves the topic whole, if the condition does not hold.
     async fn delete(&self, condition: Condition) -> ApiResult<()> {
-        let topic = || self.topic.clone();
+        let (topic, lease) = (&self.topic, &self.lease);
         let (force, inactive) = (
             condition == Condition::Always,
             condition == Condition::Inactive,
         );
-        let begin = ResourceRequest::BeginDeletion {
-            topic: topic(),
-            force,
-            inactive,
-        };
-        let state: TopicState = self.lease.metadata(begin).await?;
+        let begin = lease.change(|view| topic_state::begin_deletion(view, topic, force, inactive));
+        let state = begin.await?;
         if state.deletion == Some(Deletion::Closing) {
             if let Err(error) = self.close(condition).await {
                 // If this fails too, it is repeated when the lease has ended.
                 drop(self.cancel_deletion().await);
                 return Err(error);
             }
-            self.lease
-                .update_metadata(ResourceRequest::DecideDeletion { topic: topic() })
+            lease
+                .change(|view| topic_state::decide_deletion(view, topic))
                 .await?;
         }
         self.clean_up(state).await
@@ -146,10 +138,10 @@ impl LeasedTopic {
     /// Confirms the condition. It then holds for good, because no log of a closing topic is opened.
     async fn close(&self, condition: Condition) -> ApiResult<()> {
         if condition == Condition::Empty {
-            let has_logs = ResourceRequest::HasLogs {
-                topic: self.topic.clone(),
-            };
-            return match self.broker.metadata(has_logs).await? {
+            let has_logs = self
+                .broker
+                .read_metadata(|view| topics::has_logs(view, &self.topic));
+            return match has_logs.await? {
                 true => Err(ApiError::new(412, format!("Topic {} exists", self.topic))),
                 false => Ok(()),
             };
@@ -186,21 +178,17 @@ impl LeasedTopic {
     }
 
     pub(super) async fn cancel_deletion(&self) -> ApiResult<()> {
-        let topic = self.topic.clone();
         self.lease
-            .update_metadata(ResourceRequest::CancelDeletion { topic })
+            .change(|view| topic_state::cancel_deletion(view, &self.topic))
             .await
     }
 
     /// Removes all that belongs to a deleting topic, and last its state.
     pub(crate) async fn clean_up(&self, state: TopicState) -> ApiResult<()> {
-        let (topic, lease) = (|| self.topic.clone(), &self.lease);
+        let (topic, lease) = (&self.topic, &self.lease);
         // For other clusters on the same configuration store, and for older releases.
         lease
-            .update_metadata(ResourceRequest::MarkPartitionedDeleted {
-                topic: topic(),
-                deleted: true,
-            })
+            .change(|view| topics::mark_partitioned_deleted(view, topic, true))
             .await?;
         // Nothing keeps clients from a non-persistent topic, and they have nothing to lose.
         let force = state.force || self.topic.domain() == Domain::NonPersistent;
@@ -216,32 +204,31 @@ impl LeasedTopic {
         if !self.are_schemas_shared().await? {
             self.delete_schemas().await?;
         }
-        let grants =
-            (!state.inactive).then(|| ResourceRequest::DeleteTopicPermissions { topic: topic() });
-        for request in grants.into_iter().chain([
-            ResourceRequest::DeleteTopicPoliciesAndHold { topic: topic() },
-            ResourceRequest::RecordDeletedName { topic: topic() },
-            ResourceRequest::DeleteTopicNode { topic: topic() },
-            ResourceRequest::ClearTopicState { topic: topic() },
-        ]) {
-            lease.update_metadata(request).await?;
+        if !state.inactive {
+            lease
+                .change(|view| permissions::delete_topic(view, topic))
+                .await?;
+        }
+        for step in [
+            topic_policies::delete_with_hold,
+            topics::record_deleted_name,
+            topics::delete_node,
+            topic_state::clear,
+        ] {
+            lease.change(|view| step(view, topic)).await?;
         }
         Ok(())
     }
 
     /// The partitions, or the topic itself.
     async fn logs(&self) -> ApiResult<Vec<TopicName>> {
-        let topic = self.topic.clone();
-        Ok(
-            match self
-                .broker
-                .metadata(ResourceRequest::AllPartitions { topic })
-                .await?
-            {
-                0 => vec![self.topic.clone()],
-                count => self.topic.partitions(count).collect(),
-            },
-        )
+        let count = self
+            .broker
+            .read_metadata(|view| topics::all_partitions(view, &self.topic));
+        Ok(match count.await? {
+            0 => vec![self.topic.clone()],
+            count => self.topic.partitions(count).collect(),
+        })
     }
 
     /// Whether another log has messages that may name the schemas of this deleted topic.

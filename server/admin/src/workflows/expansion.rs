@@ -5,7 +5,7 @@ use crate::http::error::ApiResult;
 use hulse_events::transactions::{COORDINATOR_TOPIC, COORDINATORS_MAX};
 use hulse_events::{AdminOp, Control, CursorRole, SeekTarget};
 use hulse_model::{Domain, Position, TopicName};
-use hulse_resources::ResourceRequest;
+use hulse_resources::{topic_state, topics};
 
 impl Workflows {
     /// Adds partitions and copies the first partition's subscriptions to them. The copies start at
@@ -25,8 +25,10 @@ impl Workflows {
     /// of the topic from leaving them behind.
     pub async fn create_missed_partitions(&self, topic: TopicName) -> ApiResult<()> {
         let leased = LeasedTopic::acquire(&self.broker, &topic).await?;
-        let request = ResourceRequest::CreateMissedPartitions { topic };
-        let result = leased.lease.update_metadata(request).await;
+        let create = leased
+            .lease
+            .change(|view| topics::create_missed_partitions(view, &topic));
+        let result = create.await;
         leased.release().await;
         result
     }
@@ -36,29 +38,18 @@ impl LeasedTopic {
     /// Creates the partitions, then their subscriptions, and only then publishes the new count. The
     /// topic's state lets a retry or the recovery resume after an interruption.
     pub(crate) async fn expand(&self, partitions: u32, max: u32) -> ApiResult<()> {
-        let topic = &self.topic;
-        let prepare = ResourceRequest::PreparePartitions {
-            topic: topic.clone(),
-            partitions,
-            limit: max,
-        };
-        let update = ResourceRequest::UpdatePartitions {
-            topic: topic.clone(),
-            partitions,
-        };
-        self.lease.update_metadata(prepare).await?;
+        let (topic, lease) = (&self.topic, &self.lease);
+        lease
+            .change(|view| topics::prepare_partitions(view, topic, partitions, max))
+            .await?;
         if topic.domain() == Domain::Persistent {
             self.copy_subscriptions(partitions).await?;
         }
-        self.lease.update_metadata(update).await?;
+        lease
+            .change(|view| topics::update_partitions(view, topic, partitions))
+            .await?;
         // A leftover state only costs a repetition.
-        drop(
-            self.lease
-                .update_metadata(ResourceRequest::ClearTopicState {
-                    topic: topic.clone(),
-                })
-                .await,
-        );
+        drop(lease.change(|view| topic_state::clear(view, topic)).await);
         Ok(())
     }
 

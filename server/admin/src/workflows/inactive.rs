@@ -7,7 +7,7 @@ use crate::policies::applied::applied_field;
 use futures_util::StreamExt;
 use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::{NamespaceName, TopicName};
-use hulse_resources::ResourceRequest;
+use hulse_resources::tenants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::Receiver;
@@ -65,7 +65,7 @@ impl Workflows {
     }
 
     async fn find_without_partitions(&self) -> ApiResult<BTreeSet<TopicName>> {
-        let tenants: Vec<String> = self.broker.metadata(ResourceRequest::Tenants).await?;
+        let tenants = self.broker.read_metadata(tenants::list).await?;
         let mut found = BTreeSet::new();
         for tenant in tenants {
             for namespace in self.broker.namespaces(tenant).await? {

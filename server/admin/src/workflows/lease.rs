@@ -10,8 +10,7 @@ use crate::http::error::{ApiError, ApiResult};
 use hulse_io::Rng;
 use hulse_model::{TopicName, paths};
 use hulse_os_io::OsRng;
-use hulse_resources::ResourceRequest;
-use serde::de::DeserializeOwned;
+use hulse_resources::{Handler, Outcome, Response, View, leases};
 use std::time::Duration;
 
 const RELEASE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -40,12 +39,10 @@ impl Lease {
             path: format!("{parent}/{name:016x}"),
             may_exist: true,
         };
-        let request = ResourceRequest::AcquireLease {
-            lease: lease.path.clone(),
-        };
+        let acquire = |view: &mut View| leases::acquire(view, &lease.path);
         lease.may_exist = match outer {
-            Some(outer) => outer.metadata(request).await?,
-            None => broker.metadata(request).await?,
+            Some(outer) => outer.change(acquire).await?,
+            None => broker.change_metadata(acquire).await?,
         };
         match lease.may_exist {
             true => Ok(lease),
@@ -57,17 +54,21 @@ impl Lease {
         &self.path
     }
 
-    /// Runs a metadata request that takes effect only while the lease exists.
-    pub async fn metadata<T: DeserializeOwned>(&self, request: ResourceRequest) -> ApiResult<T> {
-        let (lease, request) = (self.path.clone(), Box::new(request));
-        self.broker
-            .metadata(ResourceRequest::Leased { lease, request })
-            .await
+    /// Reads resources, and fails unless the lease exists.
+    pub async fn read<T: Response>(&self, handler: impl Handler<T>) -> ApiResult<T> {
+        let read = self.broker.read_metadata(|view| {
+            leases::check(view, &self.path)?;
+            handler(view)
+        });
+        read.await
     }
 
-    /// Like `metadata`, without the result.
-    pub async fn update_metadata(&self, request: ResourceRequest) -> ApiResult<()> {
-        self.metadata::<serde_json::Value>(request).await.map(drop)
+    /// Makes a change that takes effect only while the lease exists.
+    pub async fn change<T: Response>(&self, handler: impl Handler<Outcome<T>>) -> ApiResult<T> {
+        let guarded = self
+            .broker
+            .change_metadata(|view| leases::guard(view, &self.path, &handler));
+        guarded.await
     }
 
     /// Unlike a drop, waits until the next operation can take the lease.
@@ -128,7 +129,8 @@ impl LeasedTopic {
 }
 
 async fn try_release(broker: &BrokerFacade, lease: &str) -> bool {
-    let lease = lease.to_owned();
-    let released = broker.update_metadata(ResourceRequest::ReleaseLease { lease });
-    released.await.is_ok()
+    broker
+        .change_metadata(|_| leases::release(lease))
+        .await
+        .is_ok()
 }

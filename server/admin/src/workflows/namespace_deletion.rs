@@ -7,7 +7,7 @@ use crate::http::error::{ApiError, ApiResult};
 use hulse_events::AdminOp;
 use hulse_model::name::url_decode;
 use hulse_model::{NamespaceName, TopicName, paths};
-use hulse_resources::ResourceRequest;
+use hulse_resources::{namespaces, policies, tenants, topic_policies};
 use std::time::Duration;
 
 /// Other brokers create topics until they have seen the namespace's `deleted` flag.
@@ -47,9 +47,9 @@ impl Workflows {
             Err(error) => return Err(error),
         }
         if force {
-            let (namespace, topic) = (namespace.clone(), None);
-            let request = ResourceRequest::CheckNotHeld { namespace, topic };
-            self.broker.update_metadata(request).await?;
+            self.broker
+                .read_metadata(|view| topic_policies::check_not_held(view, namespace, None))
+                .await?;
         }
         Ok(())
     }
@@ -70,7 +70,7 @@ impl Workflows {
     /// Opens the namespaces again whose forced deletion has lost its lease. Its caller got no success, and a
     /// restored backup must not delete anything.
     pub(super) async fn reopen_namespaces(&self) -> ApiResult<()> {
-        let tenants: Vec<String> = self.broker.metadata(ResourceRequest::Tenants).await?;
+        let tenants = self.broker.read_metadata(tenants::list).await?;
         for tenant in tenants {
             for namespace in self.broker.namespaces(tenant).await? {
                 // Another cluster may be deleting one that is not this cluster's alone.
@@ -166,9 +166,9 @@ impl Workflows {
         }
         self.delete_system_topics(namespace, lease).await?;
         self.delete_schemas(namespace, lease).await?;
-        let namespace = namespace.clone();
-        let request = ResourceRequest::DeleteNamespace { namespace };
-        lease.update_metadata(request).await
+        lease
+            .change(|view| namespaces::delete(view, namespace))
+            .await
     }
 
     /// Apache Pulsar leaves them, and listings hide them. They stay if there is any other topic.
@@ -205,9 +205,9 @@ impl Workflows {
         if topics.is_empty() {
             return Ok(());
         }
-        let namespace = namespace.clone();
-        let is_empty = ResourceRequest::CheckNamespaceEmpty { namespace };
-        broker.update_metadata(is_empty).await?;
+        broker
+            .read_metadata(|view| namespaces::check_empty(view, namespace))
+            .await?;
         let delete = |topic| async move {
             let leased = LeasedTopic::acquire_within(broker, topic, Some(lease)).await?;
             let result = leased.delete_if(Condition::Empty).await;
@@ -219,12 +219,7 @@ impl Workflows {
 }
 
 async fn mark_deleted(namespace: &NamespaceName, deleted: bool, lease: &Lease) -> ApiResult<()> {
-    let (namespace, field, value) = (namespace.clone(), "deleted", deleted.into());
     lease
-        .update_metadata(ResourceRequest::SetPolicy {
-            namespace,
-            field,
-            value,
-        })
+        .change(|view| policies::set(view, namespace, "deleted", &deleted.into()))
         .await
 }

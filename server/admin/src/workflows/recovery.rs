@@ -4,9 +4,9 @@ use super::{Condition, LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
 use hulse_broker::handle::Changes;
 use hulse_events::AdminOp;
-use hulse_events::topic_state::{Deletion, TopicState};
+use hulse_events::topic_state::Deletion;
 use hulse_model::{TopicName, paths};
-use hulse_resources::ResourceRequest;
+use hulse_resources::{topic_state, topics};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -60,9 +60,9 @@ impl Workflows {
     async fn resume_except(&self, failed: &mut BTreeMap<TopicName, Instant>) {
         let topics = self
             .broker
-            .metadata(ResourceRequest::InterruptedTopics)
+            .read_metadata(topic_state::list_interrupted)
             .await;
-        let topics: Vec<TopicName> = topics.unwrap_or_else(|error| {
+        let topics = topics.unwrap_or_else(|error| {
             tracing::warn!("cannot resume interrupted topic deletions: {error}");
             Vec::new()
         });
@@ -87,17 +87,16 @@ impl Workflows {
 
 impl LeasedTopic {
     async fn resume(&self) -> ApiResult<()> {
-        let topic = || self.topic.clone();
+        let (topic, lease) = (&self.topic, &self.lease);
         // Read again under the lease: the operation may have completed.
-        let state = ResourceRequest::TopicState { topic: topic() };
-        let Some(state) = self.lease.metadata::<Option<TopicState>>(state).await? else {
+        let Some(state) = lease.read(|view| topic_state::get(view, topic)).await? else {
             return Ok(());
         };
         match (state.deletion, state.partitions) {
             (Some(Deletion::Deleting), _) => {
                 // An older release may have begun it.
-                self.lease
-                    .update_metadata(ResourceRequest::DecideDeletion { topic: topic() })
+                lease
+                    .change(|view| topic_state::decide_deletion(view, topic))
                     .await?;
                 self.clean_up(state).await?;
                 tracing::info!("completed the interrupted deletion of {}", self.topic);
@@ -105,12 +104,10 @@ impl LeasedTopic {
             }
             // Its caller got no answer, and the topic may have been needed since.
             (Some(Deletion::Closing), _) => {
-                let unmark = ResourceRequest::MarkPartitionedDeleted {
-                    topic: topic(),
-                    deleted: false,
-                };
                 if state.inactive {
-                    self.lease.update_metadata(unmark).await?;
+                    lease
+                        .change(|view| topics::mark_partitioned_deleted(view, topic, false))
+                        .await?;
                 }
                 self.cancel_deletion().await
             }

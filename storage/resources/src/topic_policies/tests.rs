@@ -1,6 +1,6 @@
 use crate::enforced::policies_of_topic;
-use crate::tests::Fixture;
-use crate::{ResourceErrorKind, ResourceRequest};
+use crate::tests::{Fixture, Request, change, read};
+use crate::{ResourceErrorKind, namespaces, topic_policies};
 use hulse_events::{Policies, Rate};
 use hulse_model::paths::topic_of_policies;
 use hulse_model::{NamespaceName, TopicName};
@@ -10,20 +10,14 @@ fn topic(text: &str) -> TopicName {
     TopicName::parse(text).unwrap()
 }
 
-fn set(name: &str, is_global: bool, field: &'static str, value: Value) -> ResourceRequest {
-    ResourceRequest::SetTopicPolicy {
-        topic: topic(name),
-        is_global,
-        field,
-        key: None,
-        value,
-    }
+fn set(name: &'static str, is_global: bool, field: &'static str, value: Value) -> Request {
+    change(move |view| topic_policies::set(view, &topic(name), is_global, (field, None), &value))
 }
 
 fn get_policies(fixture: &mut Fixture, name: &str) -> Value {
     let topic = topic(name);
     fixture
-        .run(ResourceRequest::TopicPolicies { topic })
+        .run(read(move |view| topic_policies::get(view, &topic)))
         .unwrap()
 }
 
@@ -40,13 +34,9 @@ fn topic_policies_are_set_and_deleted() {
     );
     let limit = set("t", false, "max_producers_per_topic", json!(1));
     fixture.run(limit).unwrap();
-    let rate = ResourceRequest::SetTopicPolicy {
-        topic: topic("t"),
-        is_global: true,
-        field: "publishMaxMessageRate",
-        key: Some("standalone".to_owned()),
-        value: json!({"publishThrottlingRateInMsg": 5}),
-    };
+    let entry = ("publishMaxMessageRate", Some("standalone"));
+    let value = json!({"publishThrottlingRateInMsg": 5});
+    let rate = change(move |view| topic_policies::set(view, &topic("t"), true, entry, &value));
     fixture.run(rate).unwrap();
     let expected = json!({
         "local": {"max_producers_per_topic": 1},
@@ -56,7 +46,7 @@ fn topic_policies_are_set_and_deleted() {
     assert_eq!(get_policies(&mut fixture, "neighbour"), Value::Null);
     let topic = topic("t");
     fixture
-        .run(ResourceRequest::DeleteTopicPolicies { topic })
+        .run(change(move |view| topic_policies::delete(view, &topic)))
         .unwrap();
     assert_eq!(get_policies(&mut fixture, "t"), Value::Null);
 }
@@ -78,7 +68,7 @@ fn topic_policies_are_bounded_and_deleted_with_the_namespace() {
         .unwrap();
     let namespace = NamespaceName::parse("public/n").unwrap();
     fixture
-        .run(ResourceRequest::DeleteNamespace { namespace })
+        .run(change(move |view| namespaces::delete(view, &namespace)))
         .unwrap();
     assert_eq!(get_policies(&mut fixture, name), Value::Null);
 }
@@ -136,11 +126,13 @@ fn a_hold_is_hidden_and_outlives_the_policies() {
         .run(set("t", false, "message_ttl_in_seconds", Value::Null))
         .unwrap();
     fixture
-        .run(ResourceRequest::DeleteTopicPolicies { topic: topic("t") })
+        .run(change(move |view| {
+            topic_policies::delete(view, &topic("t"))
+        }))
         .unwrap();
-    let check = |name: Option<&str>| ResourceRequest::CheckNotHeld {
-        namespace: topic("t").namespace().clone(),
-        topic: name.map(topic),
+    let check = |name: Option<&str>| {
+        let (namespace, topic) = (topic("t").namespace().clone(), name.map(topic));
+        read(move |view| topic_policies::check_not_held(view, &namespace, topic.as_ref()))
     };
     for name in [Some("t"), Some("t-partition-1"), None] {
         assert_eq!(
@@ -162,16 +154,19 @@ fn the_hold_of_a_restore_outlives_the_policies_but_lets_the_topic_be_deleted() {
     fixture.put(path, stored);
     assert_eq!(get_policies(&mut fixture, "t"), Value::Null);
     fixture
-        .run(ResourceRequest::DeleteTopicPolicies { topic: topic("t") })
+        .run(change(move |view| {
+            topic_policies::delete(view, &topic("t"))
+        }))
         .unwrap();
     assert!(fixture.has(path));
-    let check = ResourceRequest::CheckNotHeld {
-        namespace: topic("t").namespace().clone(),
-        topic: Some(topic("t")),
-    };
+    let held = topic("t");
+    let check =
+        read(move |view| topic_policies::check_not_held(view, held.namespace(), Some(&held)));
     fixture.run(check).unwrap();
     fixture
-        .run(ResourceRequest::DeleteTopicPoliciesAndHold { topic: topic("t") })
+        .run(change(move |view| {
+            topic_policies::delete_with_hold(view, &topic("t"))
+        }))
         .unwrap();
     assert!(!fixture.has(path));
 }

@@ -4,7 +4,7 @@ use hulse_broker::BrokerSettings;
 use hulse_events::SchemaRequest;
 use hulse_metadata_store::{Expect, MetadataRequest};
 use hulse_model::{TopicName, paths};
-use hulse_resources::ResourceRequest;
+use hulse_resources::{leases, topic_state, topics};
 use serde_json::json;
 
 const SCHEMA: &str = "/admin/v2/schemas/public/default/p/schema";
@@ -31,21 +31,13 @@ async fn assert_intact(node: &Node) {
 async fn begin_deletion(cluster: &Cluster, topic: &TopicName) -> (LeasedTopic, String) {
     let broker = &cluster.nodes[0].api.broker;
     let leased = LeasedTopic::acquire(broker, topic).await.unwrap();
-    let (topic, deleted) = (|| topic.clone(), true);
-    for request in [
-        ResourceRequest::BeginDeletion {
-            topic: topic(),
-            force: false,
-            inactive: false,
-        },
-        ResourceRequest::DecideDeletion { topic: topic() },
-        ResourceRequest::MarkPartitionedDeleted {
-            topic: topic(),
-            deleted,
-        },
-    ] {
-        broker.update_metadata(request).await.unwrap();
-    }
+    let begin =
+        broker.change_metadata(|view| topic_state::begin_deletion(view, topic, false, false));
+    begin.await.unwrap();
+    let decide = broker.change_metadata(|view| topic_state::decide_deletion(view, topic));
+    decide.await.unwrap();
+    let mark = broker.change_metadata(|view| topics::mark_partitioned_deleted(view, topic, true));
+    mark.await.unwrap();
     (leased, stored_below(cluster, paths::TOPIC_LEASES).remove(0))
 }
 
@@ -155,10 +147,11 @@ async fn a_namespace_deletion_that_has_lost_its_lease_deletes_nothing() {
 
     // Only one deletion runs at a time.
     let lease = format!("{parent}/other");
-    let request = ResourceRequest::AcquireLease {
-        lease: lease.clone(),
-    };
-    stale.api.broker.update_metadata(request).await.unwrap();
+    let acquire = stale
+        .api
+        .broker
+        .change_metadata(|view| leases::acquire(view, &lease));
+    assert!(acquire.await.unwrap());
     assert_eq!(other.call("DELETE", &forced, "").await.status, 503);
     remove(&cluster, lease);
     eventually(async || other.call("DELETE", &forced, "").await.status == 204).await;

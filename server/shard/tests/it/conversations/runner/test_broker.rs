@@ -16,7 +16,7 @@ use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::BaseCommand;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_resources::pattern::TopicPattern;
-use hulse_resources::{ResourceOp, ResourceRequest, Step};
+use hulse_resources::{ResourceOp, Response, Step, topics};
 use hulse_session::{
     AllowAll, Session, SessionEffect, SessionInput, SessionSettings, WriteToken, WrittenFrames,
 };
@@ -457,19 +457,13 @@ impl TestBroker {
                     topic,
                     partitions,
                 } => {
-                    let request = ResourceRequest::AutoCreatePartitioned {
-                        topic,
-                        partitions,
-                        limit: 0,
-                    };
-                    let count = self
-                        .run_resource_request(request)
-                        .as_u64()
-                        .expect("a number");
+                    let count = self.run_resource_op(ResourceOp::change(|view| {
+                        topics::auto_create_partitioned(view, &topic, partitions, 0)
+                    }));
                     let message = SessionEvent::TopicFound {
                         incarnation: 0,
                         request_id,
-                        partitions: u32::try_from(count).expect("a small number"),
+                        partitions: count,
                     };
                     self.handle_session_input(id, SessionInput::Event(message));
                 }
@@ -492,19 +486,15 @@ impl TestBroker {
             true => self.non_persistent_topics(&request.namespace),
             false => Vec::new(),
         };
-        let response = self.run_resource_request(ResourceRequest::Topics {
-            namespace: request.namespace,
-            with_system_topics: false,
-            must_exist: false,
-        });
+        let names = self.run_resource_op(ResourceOp::read(|view| {
+            topics::list(view, &request.namespace, false, false)
+        }));
         let pattern = request
             .pattern
             .and_then(|pattern| TopicPattern::parse(&pattern).ok());
-        let names = response
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|name| name.as_str())
+        let names = names
+            .iter()
+            .map(String::as_str)
             .filter(|_| request.persistent);
         let names = non_persistent_topics
             .iter()
@@ -525,8 +515,7 @@ impl TestBroker {
     }
 
     /// Runs a metadata resources request, as a REST endpoint does.
-    fn run_resource_request(&mut self, request: ResourceRequest) -> serde_json::Value {
-        let mut operation = ResourceOp::new(request);
+    fn run_resource_op<T: Response>(&mut self, mut operation: ResourceOp<'_, T>) -> T {
         let mut replies = Vec::new();
         loop {
             match operation.advance(replies) {
@@ -537,13 +526,16 @@ impl TestBroker {
     }
 
     pub fn create_partitioned_topic(&mut self, topic: TopicName, partitions: u32) {
-        self.run_resource_request(ResourceRequest::CreatePartitioned {
-            topic,
-            partitions,
-            limit: 100,
-            properties: serde_json::Value::Null,
-            adopts_partitions: false,
-        });
+        self.run_resource_op(ResourceOp::change(|view| {
+            topics::create_partitioned(
+                view,
+                &topic,
+                partitions,
+                100,
+                &serde_json::Value::Null,
+                false,
+            )
+        }));
     }
 
     fn close_connection(&mut self, id: SessionId, reason: &str) {
