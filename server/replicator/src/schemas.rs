@@ -118,3 +118,6 @@ pub(crate) fn from_wire(schema: Schema) -> SchemaData {
         properties: schema.properties.into_iter().map(pair).collect(),
     }
 }
+
+#[cfg(test)]
+mod tests;

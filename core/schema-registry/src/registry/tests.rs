@@ -559,9 +559,46 @@ fn a_forced_deletion_of_unknown_outcome_leaves_no_ledger() {
     fixture.put(1, schema_data(4, INT));
     fixture.settle();
     fixture.send(2, "t", SchemaRequest::Delete { force: true });
+    while fixture.ledgers.len() < 2 {
+        assert!(fixture.step());
+    }
     fixture.put_times_out = true;
     assert_eq!(fixture.settle(), ["2: none"]);
     assert_eq!(fixture.ledgers.len(), 1, "only the tombstone is left");
+}
+
+#[test]
+fn a_removal_that_is_interrupted_at_any_step_is_completed_by_the_next() {
+    let purge = SchemaRequest::Purge {
+        lease: "/lease".to_owned(),
+        absent: Vec::new(),
+    };
+    for removal in [SchemaRequest::Delete { force: true }, purge] {
+        for steps in 0.. {
+            let mut fixture = Fixture::default();
+            fixture.nodes.insert("/lease".to_owned(), (Bytes::new(), 0));
+            fixture.put(1, schema_data(4, INT));
+            fixture.send(2, "t", SchemaRequest::Delete { force: false });
+            fixture.settle();
+            let old_ledgers = Vec::from_iter(fixture.ledgers.keys().copied());
+            fixture.send(3, "t", removal.clone());
+            let is_interrupted = (0..steps).all(|_| fixture.step());
+
+            fixture.registry = Registry::default();
+            fixture.calls.clear();
+            fixture.send(4, "t", removal.clone());
+            fixture.settle();
+            let is_left = |ledger| fixture.ledgers.contains_key(ledger);
+            assert!(
+                !old_ledgers.iter().any(is_left),
+                "{removal:?} after {steps}"
+            );
+            assert!(!fixture.nodes.keys().any(|path| path.starts_with("/hulse")));
+            if !is_interrupted {
+                break;
+            }
+        }
+    }
 }
 
 /// The expected digest is the FIPS 180 test vector for "abc".
