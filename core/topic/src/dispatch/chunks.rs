@@ -39,7 +39,7 @@ pub(super) struct Chunks {
     begun: BTreeMap<ClientKey, Begun>,
     /// The chunks of the latest read that were passed over. Their last chunks may follow in it.
     passed: BTreeMap<Position, Bytes>,
-    /// The first chunks of passed messages of which the index does not know whether they have an end.
+    /// The first unacknowledged chunks of passed messages of which the index does not know whether they have an end.
     without_known_end: BTreeSet<Position>,
     /// The latest chunk of each message that the active consumer is getting as it is read.
     sent_as_read: BTreeSet<Position>,
@@ -239,11 +239,13 @@ impl Dispatcher {
         ctx: &mut Context<'_>,
     ) -> EarlierChunk {
         let is_first = position == message.first();
-        let is_first_without_end = is_first
-            && matches!(
-                message.state(),
-                MessageState::PartlyRead | MessageState::Fragment
-            );
+        let may_lack_end = matches!(
+            message.state(),
+            MessageState::PartlyRead | MessageState::Fragment
+        );
+        // A subscription that began within the message starts with a later chunk.
+        let is_first_without_end =
+            may_lack_end && self.unacked_chunk_before(position, message, view).is_none();
         // Acknowledged entries are not read, so only a scan can find the chunks among them.
         let needs_scan = is_first && message.lacks_start()
             || is_first_without_end && self.cursor().has_acks_after(position)

@@ -1056,6 +1056,29 @@ fn an_old_message_without_an_end_is_skipped_once_the_whole_log_is_read() {
 }
 
 #[test]
+fn an_old_message_without_an_end_is_skipped_also_if_the_subscription_began_within_it() {
+    let mut fixture = with_backlog(Fixture::new(), "B0 B1");
+    send(&mut fixture, chunk_entry("A", 0, 3)).unwrap();
+    send(&mut fixture, chunk_entry("A", 1, 3)).unwrap();
+    reload(&mut fixture, "unload");
+    fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+    let saved = fixture.log.cursors.get_mut("sub").unwrap();
+    saved.snapshot = hulse_cursor::Cursor::at(at(2)).snapshot_bytes();
+    saved.deltas.clear();
+    // Another subscription makes the index learn of the first chunk.
+    let other = AddConsumer {
+        initial_position: hulse_events::InitialPosition::Earliest,
+        ..AddConsumer::with_defaults(1, "then", Exclusive)
+    };
+    fixture.subscribe(2, other);
+    fixture.flow(2, 1, 100);
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 100);
+    (0..3).for_each(|_| fixture.advance(300_000));
+    assert_eq!(fixture.backlog(), 0);
+}
+
+#[test]
 fn an_old_message_is_continued_only_until_it_may_have_been_skipped() {
     for how in ["reconnect", "unload", "clock step", "lost index"] {
         for (timeouts, is_confirmed) in [(0, true), (2, false)] {
