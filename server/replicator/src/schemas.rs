@@ -78,6 +78,12 @@ impl SchemaVersions {
         self.known.clear();
     }
 
+    /// Forgets which versions the source lacks. Call when more messages arrive: a producer with a version
+    /// of a deleted topic can precede the schema that gets this number in the new topic.
+    pub fn forget_missing(&mut self) {
+        self.known.retain(|_, version| version.is_some());
+    }
+
     /// Forgets the requested version, so that it is requested again.
     pub fn cancel(&mut self) {
         self.requested = None;

@@ -295,6 +295,7 @@ impl Puller {
             incarnation: message.incarnation,
             permits: message.permits,
         };
+        self.schemas.forget_missing();
         self.queue.push_back((receipt, entry));
         Ok(())
     }

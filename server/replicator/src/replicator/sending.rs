@@ -144,6 +144,7 @@ impl Replicator {
         ctx: &mut Context<'_>,
     ) -> Result<(), String> {
         if let Some(sending) = self.sending() {
+            sending.schemas.forget_missing();
             let mut sources = std::mem::take(&mut sending.sources).into_iter();
             for delivery in deliveries {
                 let source = sources.next();

@@ -1,4 +1,4 @@
-use super::SchemaDenials;
+use super::{SchemaDenials, SchemaVersions, version_bytes};
 use hulse_model::{Now, TopicName};
 
 #[test]
@@ -16,4 +16,19 @@ fn a_denial_counts_once_it_has_lasted_ten_seconds_on_that_topic() {
     // Another restore may have happened since.
     assert!(!counts("a", 400));
     assert!(counts("non-persistent://public/default/a", 400));
+}
+
+#[test]
+fn a_missing_version_is_asked_for_again_for_later_messages() {
+    let mut versions = SchemaVersions::default();
+    let [missing, known] = [0, 1].map(version_bytes);
+    assert_eq!(versions.translate(Some(&missing)), Err(0));
+    versions.resolve(None);
+    assert_eq!(versions.translate(Some(&known)), Err(1));
+    versions.resolve(Some(version_bytes(7)));
+    assert_eq!(versions.translate(Some(&missing)), Ok(None));
+
+    versions.forget_missing();
+    assert_eq!(versions.translate(Some(&known)), Ok(Some(version_bytes(7))));
+    assert_eq!(versions.translate(Some(&missing)), Err(0));
 }
