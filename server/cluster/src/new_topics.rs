@@ -3,7 +3,7 @@
 //! A new topic starts as a log without ledgers, and then gets them as the backup's topics do (`roll_forward`).
 //! A topic that was deleted and created again replaces the backup's topic of its name.
 
-use crate::reconcile::{self, is_coordinator, update};
+use crate::reconcile::{self, is_coordinator, schema_id, update};
 use crate::references::{Kind, References};
 use bytes::Bytes;
 use hulse_auto_recovery::restore::{Loss, Lost, Survey};
@@ -88,7 +88,8 @@ pub struct NewTopics {
     /// By the path of the log.
     added: BTreeMap<String, Incarnation>,
     /// The keys of the replaced logs and their cursors, children first, with their ledgers.
-    replaced: Vec<(String, Vec<i64>)>,
+    replaced: Vec<(String, BTreeSet<i64>)>,
+    restarted_schemas: BTreeSet<String>,
 }
 
 impl NewTopics {
@@ -108,14 +109,35 @@ impl NewTopics {
         }
         let outdated = outdated_forms(pulsar, references, &added);
         added.retain(|path, _| !outdated.contains(path));
-        let mut replaced = Vec::new();
+        let mut replaced: Vec<(String, _)> = Vec::new();
         for path in outdated.iter().chain(added.keys()) {
             replaced.extend(references.remove_topic(path));
         }
+        let names_of =
+            |paths: Vec<&str>| BTreeSet::from_iter(paths.into_iter().flat_map(schema_id));
+        let of_replaced = names_of(replaced.iter().map(|(path, _)| path.as_str()).collect());
+        let of_kept = names_of(
+            references
+                .of_kind(Kind::Topic)
+                .map(|(path, _)| path)
+                .collect(),
+        );
+        let mut restarted_schemas = names_of(added.keys().map(String::as_str).collect());
+        restarted_schemas.retain(|id| of_replaced.contains(id) || !of_kept.contains(id));
         for (path, new) in &added {
             references.add_topic(path, &new.list());
         }
-        NewTopics { added, replaced }
+        NewTopics {
+            added,
+            replaced,
+            restarted_schemas,
+        }
+    }
+
+    /// Whether the backup's versions of this schema were deleted with an earlier topic of its name. That is
+    /// not so for a topic that has only got more partitions.
+    pub fn restarts_schema(&self, id: &str) -> bool {
+        self.restarted_schemas.contains(id)
     }
 
     /// The topics and partitions, each with one of its ledgers.

@@ -30,11 +30,6 @@ pub async fn keep_newer_schemas(
     listed: &[i64],
     is_dry_run: bool,
 ) -> Result<BTreeSet<i64>, Error> {
-    let recreated = BTreeSet::from_iter(
-        new_topics
-            .added()
-            .filter_map(|(topic, _)| schema_id(&paths::log(topic))),
-    );
     let topics = references.of_kind(Kind::Topic);
     let mut ids: BTreeSet<String> = topics.filter_map(|(path, _)| schema_id(path)).collect();
     let (unusable, mut kept) = (survey.unusable(), BTreeSet::new());
@@ -65,7 +60,11 @@ pub async fn keep_newer_schemas(
         let locator = match old.continued_by(&later) {
             Some(locator) => locator,
             // The old versions were deleted with the topic that had the name before.
-            None if recreated.contains(id) && !later.locations.is_empty() => later,
+            None if new_topics.restarts_schema(id)
+                && ledgers(&later).first() > ledgers(&old).last() =>
+            {
+                later
+            }
             None => continue,
         };
         let all = ledgers(&locator);
@@ -89,7 +88,7 @@ pub async fn keep_newer_schemas(
 }
 
 /// The schema id of the topic whose key is `…/tenant/namespace/persistent/name`.
-fn schema_id(path: &str) -> Option<String> {
+pub fn schema_id(path: &str) -> Option<String> {
     let mut parts = path.rsplit('/');
     let (name, namespace, tenant) = (parts.next()?, parts.nth(1)?, parts.next()?);
     let partition = name.rsplit_once("-partition-");

@@ -249,13 +249,17 @@ impl References {
     }
 
     /// Forgets a log and its cursors. Returns their keys, the log's last, each with its ledgers.
-    pub fn remove_topic(&mut self, path: &str) -> Vec<(String, Vec<i64>)> {
+    pub fn remove_topic(&mut self, path: &str) -> Vec<(String, BTreeSet<i64>)> {
         let cursors = self.range_below(path);
         let mut removed = Vec::from_iter(self.all.drain(cursors));
         if let Ok(at) = self.all.binary_search_by(|it| it.path.as_str().cmp(path)) {
             removed.push(self.all.remove(at));
         }
-        Vec::from_iter(removed.into_iter().map(|key| (key.path, key.all)))
+        Vec::from_iter(
+            removed
+                .into_iter()
+                .map(|key| (key.path, BTreeSet::from_iter(key.all))),
+        )
     }
 
     fn range_below(&self, parent: &str) -> Range<usize> {
