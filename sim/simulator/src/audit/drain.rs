@@ -54,6 +54,7 @@ async fn drain(client: &Rc<Client>) -> Vec<Log> {
         if !is_stalled {
             work.clone()?;
         }
+        check_redrives(world).await?;
         let mut backlogs = Vec::new();
         // A message can pass three sites, which are not read at one instant.
         for log in logs
@@ -77,6 +78,28 @@ async fn drain(client: &Rc<Client>) -> Vec<Log> {
         Ok(logs) => logs,
         Err(error) => stuck(world, "backlog does not drain", error).await,
     }
+}
+
+/// Fails while a redrive still returns messages. A restore can bring one back that no operator waits for.
+async fn check_redrives(world: &World) -> Result<(), String> {
+    if !world.has(Switch::Redrive) {
+        return Ok(());
+    }
+    let path = format!("persistent/{}/stats", client::DEAD_LETTER_TOPIC);
+    for site in &world.sites {
+        if !world.model(|model| model.was_restored(site.number)) {
+            continue;
+        }
+        // The topic does not exist before its first dead letter.
+        let stats = admin::get(world, site.number, &path).await;
+        let stats = stats.unwrap_or_default();
+        for (name, cursor) in stats["subscriptions"].as_object().into_iter().flatten() {
+            if name.starts_with("hulse.redrive.") && cursor["msgBacklog"] != 0 {
+                return Err(format!("{name} in site {} has not ended", site.number));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The backlogs of a log that must drain.
