@@ -7,6 +7,7 @@
 pub mod broker;
 pub mod check;
 pub mod hold;
+mod new_replicators;
 mod new_topics;
 mod orphans;
 mod partitions;

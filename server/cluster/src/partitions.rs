@@ -158,7 +158,7 @@ async fn stored_snapshot(pulsar: &Store, path: &str) -> Result<Option<Bytes>, Er
 }
 
 /// The node of a subscription at the earliest position, with the settings of the one in `snapshot`.
-fn copy_of(snapshot: Option<Bytes>) -> Bytes {
+pub fn copy_of(snapshot: Option<Bytes>) -> Bytes {
     let mut copy = Cursor::at(Position::EARLIEST);
     if let Some(Ok(original)) = snapshot.map(|snapshot| Cursor::restore(&snapshot, &[])) {
         for (key, value) in original.string_properties() {

@@ -188,6 +188,11 @@ impl References {
         self.cluster.is_some() && label.birth.cluster.is_some() && !self.is_own(label)
     }
 
+    /// Whether this cluster is known to have another name.
+    pub fn is_other_cluster(&self, name: &str) -> bool {
+        self.cluster.is_some_and(|own| own != cluster_tag(name))
+    }
+
     /// Whether they name all ledgers that topics and cursors need. A conversion keeps others for its undoing.
     pub fn are_conclusive(&self) -> bool {
         !self.has_unreadable && self.journal.is_none()

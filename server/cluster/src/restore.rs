@@ -3,7 +3,7 @@
 use super::references::{Kind, References};
 use super::roll_forward::{self, Plan};
 use super::{Report, ledger_name, subject};
-use super::{hold, partitions, reconcile};
+use super::{hold, new_replicators, partitions, reconcile};
 use crate::new_topics::{self, NewTopics};
 use hulse_auto_recovery::restore::{self, Loss, Lost, Notes};
 use hulse_auto_recovery::{Error, Settings, Store, ledger, marks};
@@ -188,6 +188,7 @@ pub async fn run(
     if !options.dry_run {
         new_topics.apply(stores).await?;
         partitions::complete(pulsar, &references, &plan, &survey).await?;
+        new_replicators::create(pulsar, &references, &plan).await?;
         reconcile::mark_topics(pulsar, &references, may_have_transactions, |path| {
             plan.extends(path)
         })

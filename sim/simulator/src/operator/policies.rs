@@ -5,7 +5,7 @@ use crate::client::admin::call;
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults};
-use hulse_reference_model::{Policy, Scope, topic_name};
+use hulse_reference_model::{Policy, Scope, TOPICS, topic_name};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -48,6 +48,31 @@ pub async fn limit_rate(world: &'static World, site: usize, topic: usize) -> Opt
     ]);
     let scope = dice::pick(&[Scope::topic(site, topic), Scope::site(site)]);
     apply(world, scope, setting).await
+}
+
+/// Removes the rate limits that a backup has brought back, and under which no backlog would drain in time.
+pub async fn remove_restored_rates(world: &'static World, site: usize) {
+    if !world.has(Switch::RateLimits) {
+        return;
+    }
+    let topics = (0..TOPICS).map(|topic| format!("persistent/{}", topic_name(topic)));
+    for scope in topics.chain([format!("namespaces/{NAMESPACE}")]) {
+        for route in [
+            "dispatchRate",
+            "subscriptionDispatchRate",
+            "replicatorDispatchRate",
+            "publishRate",
+        ] {
+            let request = format!("DELETE {scope}/{route}");
+            let remove = async || {
+                call(world, site, &request, Value::Null)
+                    .await
+                    .accept(&[404])
+            };
+            // The drain reports a limit that stays.
+            let _ = eventually(60, remove).await;
+        }
+    }
 }
 
 /// Overrides one of the namespace's policies for a topic.

@@ -157,6 +157,7 @@ impl Backup {
                 delete_lost_schema(world, site, topic, id).await;
             }
         }
+        super::policies::remove_restored_rates(world, site.number).await;
         dice::pause(2000).await;
         self.finish().await;
     }

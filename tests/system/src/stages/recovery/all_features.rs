@@ -69,7 +69,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Result<()> {
     })?;
     let open = with_client(cluster.broker()?, async |client| send(client, 66).await)?;
     publish(cluster, "unused", 0..3)?;
-    publish(cluster, "unknown", 0..3)?;
+    publish(cluster, "newer", 0..3)?;
     publish(cluster, "orders-old-DLQ", 0..3)?;
 
     broker(cluster)?.kill()?;
@@ -80,16 +80,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Result<()> {
         cluster.metadata.restart_bookie(bookie)?;
     }
     let report = eventually(|| cluster.run(&["accept-restore"]))?;
-    let mut losses = report
-        .lines()
-        .filter(|it| it.contains("lost") && !it.contains("unknown, cursor"));
-    ensure!(
-        losses
-            .next()
-            .is_some_and(|it| it.contains("unknown): 3 entries"))
-            && losses.next().is_none(),
-        "{report}"
-    );
+    ensure!(!report.contains("lost"), "{report}");
+    ensure!(report.contains("persistent://public/all/newer"), "{report}");
     ensure!(report.contains("persistent/deleted): skipped"), "{report}");
     broker(cluster)?.restart()?;
     verify(cluster, open).with_context(|| format!("after the report {report}"))
@@ -107,6 +99,7 @@ fn verify(cluster: &Cluster, open: TransactionId) -> Result<()> {
     expect(cluster, "orders", "old", [66, 68])?;
     expect(cluster, "orders", "new", (0..69).step_by(2))?;
     expect(cluster, "unused", "new", 0..3)?;
+    expect(cluster, "newer", "new", 0..3)?;
     expect(cluster, "orders-old-DLQ", "new", 0..3)?;
     // Deduplication knows the newer messages too.
     publish(cluster, "cold", 0..310)?;
