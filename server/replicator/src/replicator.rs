@@ -45,7 +45,7 @@ pub(crate) struct Replicator {
     pub id: u64,
     /// How often its producer has been replaced by one with another name. It wraps around.
     replacements: u16,
-    /// What the name of the edge link's producer stands for.
+    /// What the names of its producers stand for.
     numbering: Numbering,
     /// The remote topic, once it is known.
     target: TopicName,
@@ -103,6 +103,10 @@ impl Replicator {
         self.id | u64::from(self.replacements) << ATTEMPT_BITS
     }
 
+    fn second_producer_id(&self) -> u64 {
+        self.producer_id() | SECOND_PRODUCER
+    }
+
     /// Whether it has begun to send, and its producer is not open.
     pub fn has_lost_producer(&self, links: &Links) -> bool {
         let producer = links.pool.producer(self.producer_id());
@@ -134,7 +138,12 @@ impl Replicator {
 
     /// Closes the producer and drops the entries. The next attempt needs a new id.
     pub fn end(&mut self, links: &mut Links, ctx: &mut Context<'_>) {
-        for id in [self.producer_id(), self.id | SECOND_PRODUCER] {
+        self.close_producers(links, ctx);
+        self.step = Step::Retrying;
+    }
+
+    fn close_producers(&self, links: &mut Links, ctx: &Context<'_>) {
+        for id in [self.producer_id(), self.second_producer_id()] {
             if links.pool.producer(id).is_some() {
                 links.pool.abandon_sends(id);
                 links
@@ -142,7 +151,6 @@ impl Replicator {
                     .request(ctx.now, ClientRequest::CloseProducer(id));
             }
         }
-        self.step = Step::Retrying;
     }
 
     pub fn next_retry_delay(&mut self) -> Duration {
@@ -333,10 +341,7 @@ impl Replicator {
     }
 
     fn open(&mut self, schema: Option<Schema>, links: &mut Links, ctx: &Context<'_>) {
-        let name = match links.remote.as_str() {
-            EDGE_REMOTE => self.edge_producer_name(ctx),
-            remote => format!("{REPLICATOR_PREFIX}{}-->{remote}", ctx.settings.cluster),
-        };
+        let name = self.producer_name(&links.remote, ctx);
         self.step = Step::Opening {
             has_schema: schema.is_some(),
         };
@@ -344,30 +349,37 @@ impl Replicator {
         self.create_producer(self.producer_id(), name, links, ctx);
     }
 
-    fn edge_producer_name(&self, ctx: &Context<'_>) -> String {
+    fn producer_name(&self, remote: &str, ctx: &Context<'_>) -> String {
+        if remote != EDGE_REMOTE {
+            return self.replicator_name(&ctx.settings.cluster, remote);
+        }
         let (edge, cursor_id) = (&ctx.settings.edge.name, self.options.cursor_id);
         // Several local topics may have one target.
         let hash = self.numbering.hash(&self.topic);
         format!("{edge}@{cursor_id}-{hash:08x}")
     }
 
+    fn replicator_name(&self, source: &str, remote: &str) -> String {
+        let suffix = self.numbering.suffix(&self.topic);
+        format!("{REPLICATOR_PREFIX}{source}-->{remote}{suffix}")
+    }
+
     /// Goes on under the name of another numbering. No entry may be waiting for its receipt.
     fn replace_producer(&mut self, numbering: Numbering, links: &mut Links, ctx: &Context<'_>) {
-        let close = ClientRequest::CloseProducer(self.producer_id());
-        links.pool.request(ctx.now, close);
+        self.close_producers(links, ctx);
         self.replacements = self.replacements.wrapping_add(1);
         self.numbering = numbering;
-        let name = self.edge_producer_name(ctx);
+        let name = self.producer_name(&links.remote, ctx);
         self.create_producer(self.producer_id(), name, links, ctx);
     }
 
     /// Opens the second producer, unless that is under way.
     fn open_second_producer(&self, links: &mut Links, ctx: &Context<'_>) {
-        let id = self.id | SECOND_PRODUCER;
+        let id = self.second_producer_id();
         if links.pool.producer(id).is_none() {
             // No cluster has this name, so its positions stay apart even after a takeover of the remote.
-            let (cluster, remote) = (&ctx.settings.cluster, &links.remote);
-            let name = format!("{REPLICATOR_PREFIX}{cluster}@chunks-->{remote}");
+            let source = format!("{}@chunks", ctx.settings.cluster);
+            let name = self.replicator_name(&source, &links.remote);
             self.create_producer(id, name, links, ctx);
         }
     }

@@ -1,12 +1,12 @@
-//! The edge link's sequence ids are positions, and Apache Pulsar's deduplication drops every id of a
-//! producer that does not rise. A restored broker uses positions again, and so does a rewound cursor. So
-//! each run of rising positions is sent under a producer name of its own.
+//! Apache Pulsar's deduplication drops every entry of a link whose position does not rise. A restored broker
+//! uses positions again, and so does a rewound cursor. So each run of rising positions is sent under a producer
+//! name of its own.
 
 use hulse_events::source_stamp::SourceEpoch;
 use hulse_model::TopicName;
 use hulse_model::hash::murmur3_32;
 
-/// A run of rising positions. The default is for a Hulse service, which goes by stamps, and for the
+/// A run of rising positions. The default is for a Hulse receiver, which goes by stamps, and for the
 /// entries of releases that did not record their opening.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Numbering {
@@ -15,7 +15,7 @@ pub(super) struct Numbering {
 }
 
 impl Numbering {
-    /// A topic that is created again has a new cursor, whose id is in the name already.
+    /// A topic that is created again has new openings too.
     pub fn of(epoch: SourceEpoch) -> Numbering {
         Numbering {
             opening: epoch.opening,
@@ -23,7 +23,15 @@ impl Numbering {
         }
     }
 
-    /// The last part of the producer's name.
+    /// The last part of a replicator's name. Pulsar reads the name only up to the source cluster.
+    pub fn suffix(self, topic: &TopicName) -> String {
+        if self == Numbering::default() {
+            return String::new();
+        }
+        format!("@{:08x}", self.hash(topic))
+    }
+
+    /// The last part of the name of the edge link's producer.
     pub fn hash(self, topic: &TopicName) -> u32 {
         if self == Numbering::default() {
             return murmur3_32(topic.as_str().as_bytes());

@@ -6,7 +6,7 @@ mod registration;
 use super::acceptance::{Acceptance, Demands};
 use super::numbering::Numbering;
 use super::schema_history::SchemaHistory;
-use super::{Replicator, SECOND_PRODUCER, Step};
+use super::{Replicator, Step};
 use crate::Context;
 use crate::entry::Entry;
 use crate::links::{Links, refused};
@@ -90,7 +90,7 @@ impl Sending {
         self.awaits_producer = false;
     }
 
-    /// The numbering under whose name the edge link must send an entry.
+    /// The numbering under whose name an entry must be sent.
     fn numbering_of(&self, entry: &Queued) -> Numbering {
         match entry.source {
             Some(source) if !self.is_remote_hulse => Numbering::of(source.stamp.epoch),
@@ -208,7 +208,7 @@ impl Replicator {
         links: &mut Links,
         ctx: &mut Context<'_>,
     ) -> Result<(), String> {
-        let first_producer = self.producer_id();
+        let (first_producer, second_producer) = (self.producer_id(), self.second_producer_id());
         let Step::Sending(sending) = &mut self.step else {
             return Ok(());
         };
@@ -225,7 +225,7 @@ impl Replicator {
             && let Some(next) = sending.queue.pop_front()
         {
             let numbering = sending.numbering_of(&next);
-            if links.remote == EDGE_REMOTE && numbering != self.numbering {
+            if numbering != self.numbering {
                 sending.queue.push_front(next);
                 if sending.pending.is_empty() {
                     sending.awaits_producer = true;
@@ -296,7 +296,7 @@ impl Replicator {
                 }) => {
                     let mut producer_id = first_producer;
                     if needs_second_producer {
-                        producer_id = self.id | SECOND_PRODUCER;
+                        producer_id = second_producer;
                         let producer = links.pool.producer(producer_id);
                         if producer.is_none_or(|producer| producer.stage() != Stage::Open) {
                             sending.queue.push_front(next);

@@ -57,13 +57,34 @@ pub(super) fn to_properties(sequences: &Sequences, cluster: &str) -> BTreeMap<St
     properties
 }
 
+/// The position of each source. A Hulse source has one for each name of its replicator, and nothing tells which
+/// is the latest. The lowest can repeat a message, whereas another could drop those of a restored source.
+fn source_positions(properties: &BTreeMap<String, i64>) -> BTreeMap<&str, [i64; 2]> {
+    let [ledger_suffix, entry_suffix] = POSITION_SUFFIXES;
+    let mut positions = BTreeMap::new();
+    for (name, ledger) in properties {
+        if let Some((source, _)) = source_of(name)
+            && let Some(replicator) = name.strip_suffix(ledger_suffix)
+            && let Some(entry) = properties.get(&format!("{replicator}{entry_suffix}"))
+        {
+            let position = [*ledger, *entry];
+            let lowest = positions.entry(source).or_insert(position);
+            *lowest = position.min(*lowest);
+        }
+    }
+    positions
+}
+
 pub(super) fn from_properties(properties: &BTreeMap<String, i64>, now: WallTime) -> Sequences {
     let mut ids = BTreeMap::new();
     for (name, id) in properties {
-        if let Some((source, suffix)) = source_of(name) {
-            ids.insert(hulse_name(source, suffix), *id);
-        } else if !name.starts_with(TIME_PREFIX) {
+        if source_of(name).is_none() && !name.starts_with(TIME_PREFIX) {
             ids.insert(name.clone(), *id);
+        }
+    }
+    for (source, position) in source_positions(properties) {
+        for (suffix, id) in POSITION_SUFFIXES.into_iter().zip(position) {
+            ids.insert(hulse_name(source, suffix), id);
         }
     }
     for (source, _) in properties.keys().filter_map(|name| source_of(name)) {

@@ -181,6 +181,23 @@ fn apache_is_migrated_to_hulse_with_a_live_producer_and_consumer() {
     migrate(&Mesh::new(vec![Region::apache(), Region::hulse()]));
 }
 
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn deduplication_on_apache_drops_no_message_of_a_restored_standalone() {
+    let mut mesh = Mesh::replicated(vec![Region::hulse(), Region::apache()]);
+    let replicate = |mesh: &Mesh, numbers| {
+        publish(&producer(&mesh.regions[0], &mesh.topic), 0, numbers);
+        mesh.wait_until_replicated();
+    };
+    replicate(&mesh, 0..20);
+    let backup = mesh.regions[0].back_up();
+    replicate(&mesh, 20..60);
+    mesh.regions[0].restore(backup);
+    replicate(&mesh, 60..80);
+    let numbers = read_to_end(&mesh.regions[1], &mesh.topic, "all", 1);
+    assert_eq!(numbers, [Vec::from_iter(0..80)]);
+}
+
 /// Apache Pulsar 4.0.8 does not replay source positions after a crash, so it may store resent
 /// messages again.
 #[test]

@@ -32,3 +32,13 @@ fn a_source_that_pulsar_has_advanced_gets_the_time_of_the_takeover() {
     assert_eq!(before, Some(1));
     assert_eq!(taken_over(&properties), [4, 7, 5, 9000]);
 }
+
+#[test]
+fn a_source_with_several_replicator_names_gets_its_lowest_position() {
+    let mut properties = BTreeMap::new();
+    for (suffix, ledger, entry) in [("aa", 9, 0), ("bb", 3, 8), ("cc", 5, 1)] {
+        properties.insert(format!("pulsar.repl.east-->west@{suffix}_LID"), ledger);
+        properties.insert(format!("pulsar.repl.east-->west@{suffix}_EID"), entry);
+    }
+    assert_eq!(taken_over(&properties), [3, 8, 9000]);
+}

@@ -6,6 +6,7 @@ use hulse_admin_compare::http::call;
 use hulse_test_servers::{CLUSTER_NAME, MetadataKind, Proxy, Storage, free_port};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -131,6 +132,26 @@ impl Region {
             Servers::Apache(Some(data)) => assert!(run_apache("kill", data.path(), &[])),
             _ => panic!("{} cannot be killed", self.name),
         }
+        self.start();
+    }
+
+    /// Kills a standalone, and returns a copy of its data.
+    pub fn back_up(&mut self) -> TempDir {
+        let Servers::Standalone(broker, data) = &mut self.servers else {
+            panic!("{} has no data directory", self.name);
+        };
+        broker.take().unwrap().kill();
+        let backup = tempfile::tempdir().unwrap();
+        let mut copy = Command::new("cp");
+        copy.arg("-a").arg(data.path().join(".")).arg(backup.path());
+        assert!(copy.status().unwrap().success());
+        self.start();
+        backup
+    }
+
+    /// Kills a standalone, and starts it on a backup.
+    pub fn restore(&mut self, backup: TempDir) {
+        self.servers = Servers::Standalone(None, backup);
         self.start();
     }
 
