@@ -380,15 +380,14 @@ impl Dispatcher {
         let mut sent = Sent {
             before_rewind: Place::after(self.restore_rollbacks(view)),
             since_rewind: Place::FIRST,
+            has_dropped_older: false,
         };
         if self.active_identity() == Some(consumer) {
             sent.since_rewind = Place::after(sent_to);
             // A consumer grants permits only as its application takes new copies. So it gets nothing
             // further while the application works on old ones, and an ack of a further message is not in doubt.
             let is_full = |active: &Consumer| active.permits <= 0 && active.totals.entries_out > 0;
-            if self.mode.eligible(&self.consumers).iter().any(is_full) {
-                sent.before_rewind = sent.before_rewind.min(sent.since_rewind);
-            }
+            sent.has_dropped_older = self.mode.eligible(&self.consumers).iter().any(is_full);
         }
         let cursor = self.cursor.get_mut();
         let own = self.rollbacks.get_or_start(consumer, sent, cursor);

@@ -199,6 +199,8 @@ pub(super) struct Rollback {
     /// The end of the latest ack, if that was in a transaction. An earlier plain ack may then still wait in
     /// its library's group.
     overtaking_ack: Option<Place>,
+    /// What was sent only before the latest rewind, and is taken for dropped until an ack names one of them.
+    dropped_copies: Places,
 }
 
 impl Rollback {
@@ -208,6 +210,7 @@ impl Rollback {
             possibilities: vec![Progress::default()],
             to_repeat: Places::default(),
             overtaking_ack: None,
+            dropped_copies: Places::default(),
         }
     }
 
@@ -218,6 +221,24 @@ impl Rollback {
         rollback.give_back(&Places::of(Place::FIRST..end));
         rollback.merge_all();
         rollback
+    }
+
+    /// Call for the copies from before a rewind that the library is expected to have dropped.
+    pub fn assume_dropped(&mut self, copies: Range<Place>) {
+        self.dropped_copies.insert(copies);
+    }
+
+    /// An ack of a message that has only such a copy shows that the application still works on that pass.
+    fn revive_dropped_copies(&mut self, named: Named) {
+        let is_named = |copies: Range<Place>| named.reached_in(&copies) > Some(copies.start);
+        if !self.dropped_copies.ranges().any(is_named) {
+            return;
+        }
+        let dropped = std::mem::take(&mut self.dropped_copies);
+        let end = dropped.ranges().last().map_or(named.end, |last| last.end);
+        for progress in &mut self.possibilities {
+            progress.ahead.push_front(Run::doubtful(Place::FIRST..end));
+        }
     }
 
     /// Call for everything that the consumer is sent.
@@ -233,6 +254,7 @@ impl Rollback {
             self.merge_all();
         }
         self.to_repeat.remove(run.clone());
+        self.dropped_copies.remove(run.clone());
         for progress in &mut self.possibilities {
             match progress.ahead.back_mut() {
                 // Two parts of a batch stay apart, because a plain ack can stand for either.
@@ -265,6 +287,7 @@ impl Rollback {
     /// Moves on to the copy that a cumulative ack names. For an ack in a transaction, call
     /// [`Self::on_held`] or [`Self::on_refused`] next.
     pub fn on_ack(&mut self, named: Named) {
+        self.revive_dropped_copies(named);
         let copies = |progress: &Progress| {
             progress
                 .ahead

@@ -35,6 +35,8 @@ pub(super) struct Sent {
     pub before_rewind: Place,
     /// It has got everything before this place since.
     pub since_rewind: Place,
+    /// Its library is expected to have dropped the older copies beyond `since_rewind`.
+    pub has_dropped_older: bool,
 }
 
 /// One consumer's [`Rollback`], and how its messages are sent again.
@@ -86,10 +88,15 @@ impl ConsumerRollback {
 
     fn start(consumer: Identity, sent: Sent, cursor: &Cursor) -> ConsumerRollback {
         let mut rollback = Rollback::new();
-        for end in [sent.before_rewind, sent.since_rewind] {
+        let mut kept_to = sent.before_rewind;
+        if sent.has_dropped_older && sent.since_rewind < kept_to {
+            rollback.assume_dropped(sent.since_rewind..kept_to);
+            kept_to = sent.since_rewind;
+        }
+        for end in [kept_to, sent.since_rewind] {
             rollback.on_sent(Place::FIRST..end);
         }
-        let stale_to = sent.before_rewind.max(sent.since_rewind);
+        let stale_to = kept_to.max(sent.since_rewind);
         let mut own = ConsumerRollback::with(consumer, rollback, stale_to);
         own.sent_to = sent.since_rewind;
         own.resume_hold(cursor);

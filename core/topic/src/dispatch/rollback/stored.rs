@@ -65,6 +65,7 @@ impl Rollback {
             possibilities: possibilities.map(Progress::from_stored).collect(),
             to_repeat: Places::default(),
             overtaking_ack: stored.overtaking_ack,
+            dropped_copies: Places::default(),
         })
     }
 }

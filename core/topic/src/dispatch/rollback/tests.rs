@@ -272,3 +272,17 @@ fn an_old_copy_of_what_another_consumer_has_given_back_can_be_named_but_does_not
             .all(|messages| *messages == returned)
     );
 }
+
+#[test]
+fn an_ack_of_a_copy_that_was_taken_for_dropped_keeps_the_old_pass_in_play() {
+    let after = |message| Place::after(at(message));
+    let mut rollback = Rollback::new();
+    rollback.assume_dropped(after(2)..after(9));
+    rollback.on_sent(Place::FIRST..after(2));
+    rollback.on_ack(Named::in_transaction(after(4)));
+    rollback.on_refused();
+    // After a rewind, message 6 has a new copy and an old one.
+    rollback.on_sent(Place::FIRST..after(6));
+    rollback.on_ack(Named::in_transaction(after(6)));
+    assert!(rollback.given_back().has_any_of(at(4)));
+}
