@@ -1,9 +1,13 @@
 //! Finds the copies that a bookie has missed while an ack quorum went on without it.
 //!
-//! Hulse's bookies say how many entries they have of each ledger, so this reads no entry.
+//! Hulse's bookies say how many entries they have of each ledger, so this reads only the entries that one has
+//! beyond the end of a ledger.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
+
+use hulse_bookkeeper_wire::Request;
 
 use crate::bookies::Bookies;
 use crate::connections::Connections;
@@ -14,6 +18,8 @@ use crate::{Error, Settings, Store, marks};
 /// How long [`find_quickly`] waits for a bookie's answer, and for an add that is under way.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(2);
 const QUICK_LAG: Duration = Duration::from_millis(500);
+
+const READS_PER_BATCH: usize = 16;
 
 /// By ledger, the bookies that have fewer of its entries than they should.
 pub type ShortCopies = BTreeMap<i64, Vec<String>>;
@@ -75,14 +81,45 @@ async fn find(
             // Entries from fragments in which it was replaced can make up a bookie's count.
             let counts = ledger.entry_counts(due);
             let up_to_own = ledger.entry_counts(|bookie| last_entry(bookie).unwrap_or(-1));
-            let lacking = counts.into_iter().filter(|(bookie, count)| {
-                let held = inventory.entries(ledger.id, bookie).min(up_to_own[bookie]);
-                has_counted(bookie) && held < *count
-            });
-            for (bookie, _) in lacking {
-                short.entry(ledger.id).or_default().push(bookie.to_owned());
+            for (bookie, count) in counts.into_iter().filter(|(bookie, _)| has_counted(bookie)) {
+                let mut held = inventory.entries(ledger.id, bookie);
+                // So can the entries that were never confirmed.
+                let unconfirmed = ledger.entries_after_end(last_entry(bookie).unwrap_or(-1));
+                let most_unconfirmed = unconfirmed.clone().count() as u64;
+                if held >= count && held < count + most_unconfirmed {
+                    let found = count_held(connections, &bookies, bookie, ledger.id, unconfirmed);
+                    held = held.saturating_sub(found.await);
+                }
+                if held.min(up_to_own[bookie]) < count {
+                    short.entry(ledger.id).or_default().push(bookie.to_owned());
+                }
             }
         }
     }
     Ok(short)
+}
+
+/// How many of these entries a bookie has, or 0 if it does not answer.
+async fn count_held(
+    connections: &mut Connections,
+    bookies: &Bookies,
+    bookie: &str,
+    ledger: i64,
+    entries: Range<i64>,
+) -> u64 {
+    let mut held = 0;
+    for batch in Vec::from_iter(entries).chunks(READS_PER_BATCH) {
+        let read = |entry: &i64| Request::Read {
+            ledger,
+            entry: *entry,
+            fence: None,
+            high_priority: false,
+        };
+        let requests = Vec::from_iter(batch.iter().map(read));
+        let Ok(results) = connections.exchange(bookies, bookie, &requests).await else {
+            return 0;
+        };
+        held += results.iter().filter(|result| result.is_ok()).count() as u64;
+    }
+    held
 }

@@ -1,7 +1,7 @@
 //! Ledger metadata: reading one ledger or all of them, and which entries a bookie must have.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use hulse_bookkeeper_wire::metadata::{self, Fingerprint, LedgerMetadataFormat, State};
@@ -415,6 +415,14 @@ impl Ledger {
         let (last, length) = metadata::sealed_end(&self.metadata)?;
         let entries = last + 1;
         Some(End { entries, length })
+    }
+
+    /// The ids after the end of a closed ledger, up to `last`.
+    pub(crate) fn entries_after_end(&self, last: i64) -> Range<i64> {
+        match metadata::sealed_end(&self.metadata) {
+            Some((end, _)) => end + 1..last + 1,
+            None => 0..0,
+        }
     }
 
     /// How many entries each bookie should have, up to the entry that `due` gives for it.
