@@ -206,6 +206,8 @@ pub async fn survey(
         failure: None,
     };
     let (listed, mut survey) = (ledger::ids(store).await?, Survey::default());
+    // A broker that has run through the restore may have created ledgers with ids from before it.
+    let next_id = super::take_ledger_id(store).await?;
     let (mut newest_intact, mut template) = (-1, None);
     let mut notes = Notes::read(store, "open").await?;
     let were_open = notes.ledgers();
@@ -226,7 +228,9 @@ pub async fn survey(
                 reused.insert(id);
                 continue;
             }
-            newest_intact = id;
+            if id < next_id {
+                newest_intact = id;
+            }
             let Ok(ledger) = stored.decode() else {
                 continue;
             };
