@@ -205,7 +205,9 @@ impl ManagedLedger {
 
     /// What a ledger that is created now says about the log.
     pub(crate) fn birth(&self) -> Birth {
+        let unsealed = self.list.ledgers.last().filter(|last| last.entries == 0);
         Birth {
+            open_ledger: unsealed.map(|listed| listed.ledger),
             log_created_ms: self.list.created_ms,
             list_version: self.version,
             // Bookies keep a trimmed ledger for a while, so a restore can still find it.

@@ -17,6 +17,7 @@ use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_metadata_store::Expect;
 use hulse_model::{TopicName, deleted_topics, paths};
+use hulse_resources::permissions;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,6 +91,10 @@ pub struct NewTopics {
     /// The keys of the replaced logs and their cursors, children first, with their ledgers.
     replaced: Vec<(String, BTreeSet<i64>)>,
     restarted_schemas: BTreeSet<String>,
+    /// The topics of which a log is replaced, each with the partitions that it keeps of the backup.
+    recreated: BTreeMap<TopicName, Vec<String>>,
+    /// Those of them that now have fewer partitions than in the backup.
+    shrunk: BTreeSet<TopicName>,
 }
 
 impl NewTopics {
@@ -107,8 +112,12 @@ impl NewTopics {
                 added.insert(path, latest);
             }
         }
-        let outdated = outdated_forms(pulsar, references, &added);
+        let mut outdated = outdated_forms(pulsar, references, &added);
         added.retain(|path, _| !outdated.contains(path));
+        let shrunk = shrunk_topics(references, &added);
+        for topic in &shrunk {
+            outdated.extend(partition_logs(pulsar, references, topic));
+        }
         let mut replaced: Vec<(String, _)> = Vec::new();
         for path in outdated.iter().chain(added.keys()) {
             replaced.extend(references.remove_topic(path));
@@ -124,6 +133,12 @@ impl NewTopics {
         );
         let mut restarted_schemas = names_of(added.keys().map(String::as_str).collect());
         restarted_schemas.retain(|id| of_replaced.contains(id) || !of_kept.contains(id));
+        let mut recreated = BTreeMap::new();
+        for topic in replaced.iter().filter_map(|(path, _)| whole_topic_at(path)) {
+            let logs = partition_logs(pulsar, references, &topic);
+            let partitions = logs.iter().filter_map(|path| topic_at(path));
+            recreated.insert(topic, partitions.map(|name| name.to_string()).collect());
+        }
         for (path, new) in &added {
             references.add_topic(path, &new.list());
         }
@@ -131,7 +146,17 @@ impl NewTopics {
             added,
             replaced,
             restarted_schemas,
+            recreated,
+            shrunk,
         }
+    }
+
+    /// The partitions that stay as in the backup, although another of their topic was created again. Nothing
+    /// tells whether only that partition was deleted, as an inactive one is, or the whole topic.
+    pub fn earlier_partitions(&self, new: &TopicName) -> &[String] {
+        let whole = TopicName::parse(new.base()).ok();
+        let partitions = whole.and_then(|whole| self.recreated.get(&whole));
+        partitions.map_or(&[], Vec::as_slice)
     }
 
     /// Whether the backup's versions of this schema were deleted with an earlier topic of its name. That is
@@ -168,6 +193,13 @@ impl NewTopics {
         reconcile::note_droppable(store, ledgers).await?;
         for (topic, _) in self.added() {
             forget_earlier_topic(pulsar, topic).await?;
+        }
+        for topic in self.recreated.keys() {
+            forget_settings(pulsar, topic).await?;
+        }
+        for topic in &self.shrunk {
+            let count = pulsar.pulsar_path(&paths::partitioned(topic));
+            update(pulsar, &count, |_| None).await?;
         }
         for path in self.replaced_keys() {
             update(pulsar, path, |_| None).await?;
@@ -211,6 +243,52 @@ async fn forget_earlier_topic(pulsar: &Store, new: &TopicName) -> Result<(), Err
         change,
     )
     .await
+}
+
+/// Removes the policies and grants of a deleted topic, so that they do not act on the next one of its name.
+async fn forget_settings(pulsar: &Store, topic: &TopicName) -> Result<(), Error> {
+    let policies = pulsar.pulsar_path(&paths::topic_policies(topic));
+    update(pulsar, &policies, |_| None).await?;
+    let namespace = pulsar.pulsar_path(&paths::policies(topic.namespace()));
+    update(pulsar, &namespace, |stored| {
+        Some(permissions::without_topic(&stored, topic).unwrap_or(stored))
+    })
+    .await
+}
+
+/// The topic or partition whose log has this key.
+fn topic_at(path: &str) -> Option<TopicName> {
+    paths::topic_of_log(&path[path.find(paths::MANAGED_LEDGERS)?..])
+}
+
+fn whole_topic_at(path: &str) -> Option<TopicName> {
+    TopicName::parse(topic_at(path)?.base()).ok()
+}
+
+/// The keys of the logs of a topic's partitions.
+fn partition_logs(pulsar: &Store, references: &References, topic: &TopicName) -> Vec<String> {
+    let prefix = format!("{}-partition-", pulsar.pulsar_path(&paths::log(topic)));
+    let is_partition = |path: &&str| path[prefix.len()..].parse::<u32>().is_ok();
+    let logs = references.starting_with(&prefix).filter(is_partition);
+    logs.map(str::to_owned).collect()
+}
+
+/// The topics of which a partition was created again with a lower partition count than it had in the
+/// backup. A count never falls, so the whole topic was deleted in between.
+fn shrunk_topics(
+    references: &References,
+    added: &BTreeMap<String, Incarnation>,
+) -> BTreeSet<TopicName> {
+    let mut shrunk = BTreeSet::new();
+    for (path, new) in added {
+        if new.partitions > 0
+            && references.partitions(path) > new.partitions
+            && let Some(topic) = whole_topic_at(path)
+        {
+            shrunk.insert(topic);
+        }
+    }
+    shrunk
 }
 
 /// The topics that the newer ledgers may belong to, by the path of their log and their creation time.

@@ -268,10 +268,19 @@ impl References {
     }
 
     fn range_below(&self, parent: &str) -> Range<usize> {
-        let prefix = format!("{parent}/");
-        let start = self.all.partition_point(|key| key.path < prefix);
-        let count = self.all[start..].partition_point(|key| key.path.starts_with(&prefix));
+        self.range_of(&format!("{parent}/"))
+    }
+
+    fn range_of(&self, prefix: &str) -> Range<usize> {
+        let start = self.all.partition_point(|key| key.path.as_str() < prefix);
+        let count = self.all[start..].partition_point(|key| key.path.starts_with(prefix));
         start..start + count
+    }
+
+    /// The keys that begin with `prefix`.
+    pub fn starting_with(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        let keys = &self.all[self.range_of(prefix)];
+        keys.iter().map(|key| key.path.as_str())
     }
 
     /// The keys of the cursors of the log at `path`.

@@ -21,6 +21,13 @@ const UNNAMED_LOSSES: &str = "MORE MAY BE LOST: a ledger that only the silent bo
                               next ledger of its topic is left. So any topic may lack its latest messages, and more \
                               before a ledger that is listed as missing";
 
+const EMPTY_OR_LOST: &str = "LOST if the silent bookies have it. Otherwise it never had an entry, or was \
+                             deleted or offloaded after the backup";
+
+const EARLIER_PARTITIONS: &str = "these partitions are as in the backup, while others of their topic were \
+                                  created again. If the whole topic was, they have its deleted messages, \
+                                  perhaps under the wrong schema: remove those with 'hulse topics truncate'";
+
 const NEWER_SETTINGS: &str = "set their own policies and permissions again. Before consumers start, create any \
                               subscription that had no stored ack, at the earliest position";
 
@@ -160,7 +167,10 @@ pub async fn run(
         .iter()
         .filter(|it| !plan.replaces(it.ledger) && !is_derived(&it.label) && !was_deleted(it));
     let lost = lost.map(|it| {
-        let (kind, message) = describe(it);
+        let (kind, mut message) = describe(it);
+        if it.loss == Loss::Deleted && survey.may_lack_newer && survey.empty.contains(&it.ledger) {
+            message = EMPTY_OR_LOST.to_owned();
+        }
         json!({"id": it.ledger, "label": subject(&it.label), "kind": kind, "entries": it.entries, "message": message})
     });
     let kept = kept.iter().map(|id| {
@@ -179,7 +189,10 @@ pub async fn run(
         .await?;
     let mut all_new = Notes::read(store, "topics").await?;
     let added = new_topics.added();
-    let added = added.map(|(topic, ledger)| json!({"id": ledger, "topic": topic.base()}));
+    let added = added.map(|(topic, ledger)| {
+        let earlier = new_topics.earlier_partitions(topic);
+        json!({"id": ledger, "topic": topic.base(), "earlierPartitions": earlier})
+    });
     all_new
         .add(store, Vec::from_iter(added), is_dry_run)
         .await?;
@@ -255,6 +268,7 @@ pub async fn run(
         "ledgers": lost,
         "kept": kept,
         "newerTopics": newer_topics.names,
+        "earlierPartitions": newer_topics.earlier_partitions,
         "missingNamespaces": newer_topics.missing_namespaces,
         "mayLackNewerLedgers": survey.may_lack_newer,
         "unlistedBookies": survey.unlisted_bookies,
@@ -271,6 +285,8 @@ pub async fn run(
 /// What the report says about the topics that are newer than the backup, or have newer partitions.
 struct NewerTopics {
     names: BTreeSet<String>,
+    /// See [`NewTopics::earlier_partitions`].
+    earlier_partitions: BTreeSet<String>,
     /// Their policies and permissions are unknown, so only an operator can create them.
     missing_namespaces: BTreeSet<String>,
     has_configuration: bool,
@@ -289,7 +305,15 @@ impl NewerTopics {
                 missing_namespaces.insert(namespace.to_string());
             }
         }
+        let earlier = notes
+            .iter()
+            .filter_map(|note| note["earlierPartitions"].as_array())
+            .flatten();
         Ok(NewerTopics {
+            earlier_partitions: earlier
+                .filter_map(Value::as_str)
+                .map(str::to_owned)
+                .collect(),
             names: topics.iter().map(TopicName::to_string).collect(),
             missing_namespaces,
             has_configuration,
@@ -306,6 +330,11 @@ impl NewerTopics {
         )];
         lines.extend(self.names.iter().map(|name| format!("  {name}")));
         lines.push(NEWER_SETTINGS.to_owned());
+        if !self.earlier_partitions.is_empty() {
+            lines.push(EARLIER_PARTITIONS.to_owned());
+            let partitions = self.earlier_partitions.iter();
+            lines.extend(partitions.map(|name| format!("  {name}")));
+        }
         for namespace in &self.missing_namespaces {
             lines.push(format!(
                 "CREATE THE NAMESPACE {namespace} with its policies: the backup lacks it, and its topics are kept"

@@ -24,6 +24,8 @@ pub struct Plan {
     sealed: BTreeMap<i64, i64>,
     /// The persistence names of the logs of those that are newer than the backup.
     newer_sealed: BTreeMap<i64, String>,
+    /// The same for those that a later ledger of entries reports as open, and so without their end.
+    newer_open: BTreeMap<i64, String>,
     /// The ledgers that later ones report as empty, with their key. What bookies have of them was never
     /// confirmed.
     empty: BTreeSet<(String, i64)>,
@@ -92,6 +94,12 @@ impl Plan {
             *partitions = birth.partitions.max(*partitions);
             plan.sealed
                 .extend(birth.last_sealed.map(|last| (last.ledger, last.entry + 1)));
+            if let Some(open) = birth.open_ledger
+                && contents == Contents::Entries
+                && references.is_newer_than_log(pulsar, &log, open)
+            {
+                plan.newer_open.insert(open, log.clone());
+            }
             if let Some(last) = birth.last_sealed
                 && references.is_newer_than_log(pulsar, &log, last.ledger)
             {
@@ -160,6 +168,19 @@ impl Plan {
                     label: format!("managed-ledger {log}"),
                     loss,
                     entries: Some(lost),
+                });
+            }
+        }
+        for (&ledger, log) in &self.newer_open {
+            let is_known = survey.salvage.contains_key(&ledger)
+                || self.sealed.contains_key(&ledger)
+                || self.empty.iter().any(|(_, empty)| *empty == ledger);
+            if survey.may_lack_newer && !is_known {
+                holes.push(Lost {
+                    ledger,
+                    label: format!("managed-ledger {log}"),
+                    loss: Loss::Missing,
+                    entries: None,
                 });
             }
         }

@@ -2,6 +2,7 @@
 
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, change, reject};
 use crate::{paths, policies};
+use bytes::Bytes;
 use hulse_model::{NamespaceName, TopicName};
 use serde_json::{Map, Value};
 
@@ -131,6 +132,17 @@ pub fn delete_topic(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt>
         topics.retain(|name, _| !is_deleted(name));
         Ok(())
     })
+}
+
+/// A namespace's stored policies without the permissions on a topic and its partitions. `None` if they have no
+/// such grant, or are unreadable.
+#[must_use]
+pub fn without_topic(stored: &[u8], topic: &TopicName) -> Option<Bytes> {
+    let mut policies: Value = serde_json::from_slice(stored).ok()?;
+    let topics = policies.get_mut(FIELD)?.get_mut(TOPICS)?.as_object_mut()?;
+    let count = topics.len();
+    topics.retain(|name, _| !is_or_is_partition_of(name, topic.as_str()));
+    (topics.len() < count).then(|| policies.to_string().into())
 }
 
 /// Replaces the roles that may use the subscriptions of this name in a namespace.

@@ -7,7 +7,7 @@
 //! compactedTopic TOPIC, birth B
 //!
 //! B = when the log was created / the version of its list / its last sealed entry / empty ledgers
-//!     / the tag of its cluster / the partition count of its topic
+//!     / the tag of its cluster / the partition count of its topic / its open ledger
 //! ```
 //!
 //! The fields after the second can be empty, and older releases end earlier.
@@ -42,6 +42,8 @@ pub struct Birth {
     pub cluster: Option<u32>,
     /// The partition count of its topic when the log was first loaded, or 0.
     pub partitions: u32,
+    /// The ledger of entries that was not sealed yet. A busy log creates the next one before it seals that.
+    pub open_ledger: Option<i64>,
 }
 
 /// Stands for the name of a cluster in labels, which have little room.
@@ -92,12 +94,14 @@ impl Label {
         let empty_ledgers = fields.next().unwrap_or_default().split('+');
         let cluster = fields.next().unwrap_or_default();
         let partitions = fields.next().unwrap_or_default();
+        let open_ledger = fields.next().unwrap_or_default();
         let birth = Birth {
             log_created_ms,
             list_version,
             last_sealed,
             cluster: u32::from_str_radix(cluster, 16).ok(),
             partitions: partitions.parse().unwrap_or(0),
+            open_ledger: open_ledger.parse().ok(),
         };
         Some(Label {
             log,
@@ -147,8 +151,11 @@ pub(crate) fn custom_metadata(
         0 => String::new(),
         count => count.to_string(),
     };
+    let open = birth
+        .open_ledger
+        .map_or_else(String::new, |ledger| ledger.to_string());
     let fields =
-        format!("{created}/{version}/{last_sealed}/{empty_ledgers}/{cluster}/{partitions}");
+        format!("{created}/{version}/{last_sealed}/{empty_ledgers}/{cluster}/{partitions}/{open}");
     pairs.push(("pulsar/birth", fields.trim_end_matches('/').to_owned()));
     Vec::from_iter(
         pairs

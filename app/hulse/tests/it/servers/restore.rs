@@ -283,18 +283,34 @@ fn topics_partitions_and_subscriptions_that_are_newer_than_the_backup_are_kept()
     call("PUT", &topic("grown/partitions"), "1");
     call("PUT", &topic("grown/subscription/idle"), "");
     call("PUT", &topic("merged/partitions"), "2");
-    for name in ["recreated", "split", "merged"] {
+    call("PUT", &topic("shrunk/partitions"), "3");
+    call("PUT", &topic("same/partitions"), "2");
+    for name in ["recreated", "split", "merged", "shrunk", "same"] {
         send_and_ack(&broker, &format!("pulsar/system/{name}"), 0..4, 1);
     }
+    call("POST", &topic("recreated/messageTTL?messageTTL=3600"), "");
+    call(
+        "POST",
+        &topic("recreated/permissions/guest"),
+        r#"["consume"]"#,
+    );
     let backup = store.back_up(Path::new("")).unwrap();
 
     call("PUT", "namespaces/pulsar/newer", "{}");
     call("PUT", &topic("parts/partitions"), "5");
     call("POST", &topic("grown/partitions"), "3");
-    for path in ["recreated", "split", "merged/partitions"] {
+    for path in [
+        "recreated",
+        "split",
+        "merged/partitions",
+        "shrunk/partitions",
+        "same/partitions",
+    ] {
         call("DELETE", &topic(&format!("{path}?force=true")), "");
     }
-    call("PUT", &topic("split/partitions"), "2");
+    for name in ["split", "shrunk", "same"] {
+        call("PUT", &topic(&format!("{name}/partitions")), "2");
+    }
     let written = [
         "system/plain",
         "newer/plain",
@@ -303,6 +319,8 @@ fn topics_partitions_and_subscriptions_that_are_newer_than_the_backup_are_kept()
         "system/recreated",
         "system/split-partition-0",
         "system/merged",
+        "system/shrunk-partition-0",
+        "system/same-partition-0",
     ];
     for name in written {
         send_and_ack(&broker, &format!("pulsar/{name}"), 10..20, 3);
@@ -324,15 +342,23 @@ fn topics_partitions_and_subscriptions_that_are_newer_than_the_backup_are_kept()
     let report: Value = serde_json::from_str(&report.unwrap()).unwrap();
     assert_eq!(
         report["newerTopics"].as_array().unwrap().len(),
-        7,
+        9,
         "{report}"
     );
+    let earlier = ["persistent://pulsar/system/same-partition-1"];
+    assert_eq!(report["earlierPartitions"], json!(earlier));
     assert_eq!(report["missingNamespaces"], json!(["pulsar/newer"]));
     broker.server.restart().unwrap();
     wait_until_healthy(&broker.http);
     call("PUT", "namespaces/pulsar/newer", "{}");
 
-    for (name, count) in [("parts", 5), ("grown", 3), ("split", 2), ("merged", 0)] {
+    for (name, count) in [
+        ("parts", 5),
+        ("grown", 3),
+        ("split", 2),
+        ("merged", 0),
+        ("shrunk", 2),
+    ] {
         let metadata = call("GET", &topic(&format!("{name}/partitions")), "");
         assert_eq!(metadata["partitions"], count, "{name}");
     }
@@ -343,6 +369,9 @@ fn topics_partitions_and_subscriptions_that_are_newer_than_the_backup_are_kept()
     assert_eq!(backlog("grown-partition-1", "idle"), 10);
     assert_eq!(backlog("grown-partition-2", "idle"), 0);
     assert_eq!(backlog("parts-partition-4", "s"), 0);
+    assert_eq!(backlog("shrunk-partition-1", "s"), 0);
+    assert_eq!(call("GET", &topic("recreated/messageTTL"), ""), Value::Null);
+    assert_eq!(call("GET", &topic("recreated/permissions"), ""), json!({}));
     for name in written {
         let name = format!("pulsar/{name}");
         let received = hulse(&["consume", &name, "-ss", "-n7", "--url", &broker.url]).unwrap();
