@@ -15,6 +15,11 @@ const LOST_WITH_BOOKIES: Known = Known::exception(
     "Entries whose ack quorum of bookies is lost are gone. `accept-restore` names their ledger, or says that it cannot know of those without a successor.",
 );
 
+const NEWER_LOG_OFFLOADED: Known = Known::exception(
+    "NewerLogOffloaded",
+    "Only a ledger on the bookies shows a log that is newer than the backup. If all were offloaded, its objects stay in the bucket, and no topic finds them.",
+);
+
 /// What a restore may have lost. It must keep everything else.
 #[derive(Clone, Debug, Default)]
 pub struct RestoreLosses {
@@ -84,6 +89,8 @@ pub enum LossCause {
     Reported,
     /// An ack quorum of its bookies is lost, and the backup does not say which they were.
     Newer,
+    /// Its log is newer than the backup, and has offloaded and deleted all its ledgers.
+    Offloaded,
 }
 
 impl LossCause {
@@ -91,6 +98,7 @@ impl LossCause {
         match self {
             LossCause::Unlabelled => NEWER_LOST_ON_APACHE,
             LossCause::Reported | LossCause::Newer => LOST_WITH_BOOKIES,
+            LossCause::Offloaded => NEWER_LOG_OFFLOADED,
         }
     }
 }

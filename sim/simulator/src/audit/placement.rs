@@ -183,8 +183,9 @@ impl Audit<'_> {
     /// Whether nobody had a reason to avoid a bookie.
     fn was_usable(&self, bookie: &str, time: Duration) -> bool {
         let since = time.saturating_sub(AVOIDANCE);
-        let since = since.max(self.racks_known.unwrap_or_default());
-        self.history.was_writable(bookie, since..time + NOTICE)
+        let writable_since = since.max(self.racks_known.unwrap_or_default());
+        self.history
+            .was_writable(bookie, writable_since..time + NOTICE)
             && !self.site.disturbances.overlaps(&HIDING_FAULTS, since..time)
     }
 }

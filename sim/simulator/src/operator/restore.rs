@@ -131,6 +131,11 @@ impl Backup {
         world.model(|model| model.see_restore_losses(change, losses.clone()));
         server.see_acceptance();
         server.delete_backup();
+        if world.has(Switch::ApacheBookies) {
+            // Their auto-recovery cannot fetch the entries that have moved since the backup. The final check
+            // repeats this if a fault has hindered it.
+            _ = super::check_ledgers(site, true).await;
+        }
 
         drop(brokers);
         super::takeover::after_restore(site).await;

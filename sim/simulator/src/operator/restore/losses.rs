@@ -25,6 +25,7 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
     // The backup also needs the ledgers that were deleted since.
     let mut ledgers = BTreeMap::from_iter(stored_keys::ledgers(&server.keys()).map(by_id));
     ledgers.extend(stored_keys::ledgers(before).map(by_id));
+    let mut newer_logs = BTreeSet::new();
     server.history(|history| {
         let rollback = history
             .rollbacks()
@@ -40,6 +41,9 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
             {
                 losses.lost_topics.insert(log.topic);
             }
+            if write.is_creation && topic_of_log(&write.path).is_some() {
+                newer_logs.insert(write.path.clone());
+            }
             if is_coordinator_state(write) {
                 losses.coordinator_writes.push(write.at);
             }
@@ -47,6 +51,11 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
         }
     });
     let listed = stored_keys::listed_ledgers(&server.keys());
+    let owners =
+        BTreeSet::from_iter(stored_keys::ledgers(before).filter_map(|ledger| ledger.owner()));
+    let is_all_offloaded = |log: String| {
+        world.has(Switch::Offload) && newer_logs.contains(&log) && !owners.contains(&log)
+    };
     for (id, ledger) in ledgers {
         if !listed.contains(&id) {
             losses.newer_ledgers.insert(id.cast_unsigned());
@@ -55,6 +64,8 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
             (restored.get(&id)).is_some_and(|old| old.ensembles() == ledger.ensembles());
         let cause = if world.has(Switch::ApacheBookies) && !is_as_in_backup {
             LossCause::Unlabelled
+        } else if ledger.owner().is_some_and(is_all_offloaded) {
+            LossCause::Offloaded
         } else if lost_copies(&ledger, lost) < quorum(&world.plan).ack as usize {
             continue;
         } else if is_as_in_backup {
@@ -98,6 +109,7 @@ pub fn add_report(losses: &mut RestoreLosses, report: &Value, site: &Site) {
     let with_known_end = BTreeSet::from_iter(sealed.map(|last| last.ledger as u64));
     losses.ledgers.retain_mut(|ledger| match ledger.cause {
         LossCause::Unlabelled => true,
+        LossCause::Offloaded => !has("kept", ledger.id),
         _ if has("ledgers", ledger.id) => {
             ledger.cause = LossCause::Reported;
             true
