@@ -183,7 +183,7 @@ fn apache_is_migrated_to_hulse_with_a_live_producer_and_consumer() {
 
 #[test]
 #[ignore = "needs Apache Pulsar"]
-fn deduplication_on_apache_drops_no_message_of_a_restored_standalone() {
+fn apache_drops_no_message_of_a_restored_standalone() {
     let mut mesh = Mesh::replicated(vec![Region::hulse(), Region::apache()]);
     let replicate = |mesh: &Mesh, numbers| {
         publish(&producer(&mesh.regions[0], &mesh.topic), 0, numbers);
