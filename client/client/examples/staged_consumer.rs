@@ -1,7 +1,7 @@
-//! A consumer that stays within its container's memory limit and serves its pressure to Prometheus.
+//! A consumer that stays within its container's memory limit and tells the pods that it needs to Prometheus.
 //!
-//! `staged_consumer SERVICE_URL METRICS_ADDRESS TOPIC...`, with the pod's ordinal in `POD_INDEX`.
-//! `kubernetes/` has manifests that scale it.
+//! `staged_consumer SERVICE_URL METRICS_ADDRESS TOPIC...`. A StatefulSet's pod has its ordinal in its host
+//! name; elsewhere, put it in `POD_INDEX`. `kubernetes/` has manifests that scale it.
 
 use hulse_client::{Client, Consumer, ErrorKind, Memory, Staging, SubscriptionType};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -13,13 +13,16 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let [url, metrics_address, topics @ ..] = &arguments[..] else {
         return Err("usage: staged_consumer SERVICE_URL METRICS_ADDRESS TOPIC...".into());
     };
-    let pod_index = std::env::var("POD_INDEX").map_or(Ok(0), |index| index.parse())?;
+    let mut staging = Staging::new(Memory::auto());
+    if let Ok(index) = std::env::var("POD_INDEX") {
+        staging = staging.pod_index(index.parse()?);
+    }
     let client = Client::connect(url).await?;
     let consumer = client
         .consumer("billing")
         .topics(topics)
         .subscription_type(SubscriptionType::Shared)
-        .staging(Staging::new(Memory::auto()).pod_index(pod_index))
+        .staging(staging)
         .subscribe()
         .await?;
 

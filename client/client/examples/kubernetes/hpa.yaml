@@ -1,7 +1,7 @@
 # The same without KEDA. prometheus-adapter must serve this recording rule as an external metric:
 #
 #   - record: billing_pods_needed
-#     expr: 1 + max(max_over_time(pulsar_client_pressure{subscription="billing"}[1m]))
+#     expr: max(max_over_time(pulsar_client_pods_needed{subscription="billing"}[1m]))
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

@@ -13,13 +13,13 @@ spec:
     horizontalPodAutoscalerConfig:
       behavior:
         scaleDown:
-          # A new pod reports no pressure until it has grown to its limit.
+          # A new pod reports no need for others until it has grown to its limit.
           stabilizationWindowSeconds: 600
   triggers:
     - type: prometheus
       metadata:
         serverAddress: http://prometheus.monitoring:9090
-        query: 1 + max(max_over_time(pulsar_client_pressure{subscription="billing"}[1m]))
+        query: max(max_over_time(pulsar_client_pods_needed{subscription="billing"}[1m]))
         threshold: "1"
         # Missing data must not scale in.
         ignoreNullValues: "false"

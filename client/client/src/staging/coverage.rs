@@ -44,9 +44,12 @@ pub struct Coverage {
     pub active: usize,
     /// How many more it should serve but cannot. Partitions that wait for their batch do not count.
     pub unmet: usize,
-    /// Unmet demand in units of pods like this one: `unmet / active`. It falls only after two
+    /// Unmet demand for memory in units of pods like this one: `unmet / active`. It falls only after two
     /// cooldowns.
     pub pressure: f64,
+    /// How many pods like this one, with the [indexes](crate::Staging::pod_index) from 0, serve every partition:
+    /// a power of two. It rises and falls as the pressure does.
+    pub pods_needed: u32,
     /// The partitions shed so far.
     pub shed: u64,
     /// The last measurement of the memory.
@@ -59,8 +62,11 @@ pub struct Coverage {
 
 type Metric = (&'static str, &'static str, fn(&Coverage) -> f64);
 
-const METRICS: [Metric; 9] = [
+const METRICS: [Metric; 10] = [
     ("pressure", "Unmet demand in pods", |c| c.pressure),
+    ("pods_needed", "Pods that serve every partition", |c| {
+        c.pods_needed.into()
+    }),
     ("partitions", "Partitions of all topics", |c| {
         c.partitions as f64
     }),

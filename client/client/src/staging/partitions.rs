@@ -6,7 +6,7 @@
 
 use super::prefetch::Prefetch;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A backlog figure older than this is ignored.
@@ -145,6 +145,33 @@ impl Partitions {
     pub fn share_size(&self, now: Duration, share: Share) -> usize {
         let ranked = self.ranked(now, share);
         ranked.iter().filter(|each| each.is_own).count()
+    }
+
+    /// The fewest pods, with the ordinals from 0, that serve all partitions if each has room for `capacity`.
+    /// It is a power of two, because only then are their starting points evenly spaced.
+    pub fn pods_needed(&self, now: Duration, capacity: usize) -> u32 {
+        let ranked = self.ranked(now, Share::new(0, None));
+        let topics = BTreeSet::from_iter(ranked.iter().map(|each| each.topic)).len();
+        let mut pods = 1;
+        while pods < ranked.len() as u64 {
+            // For each pod, its partitions and their topics.
+            let mut shares = BTreeMap::<u64, (usize, BTreeSet<u64>)>::new();
+            for each in &ranked {
+                let (count, topics) = shares.entry(each.distance * pods / CIRCLE).or_default();
+                *count += 1;
+                topics.insert(each.topic);
+            }
+            // A pod also takes one partition of each topic that has none in its share.
+            let load = |(count, own): &(usize, BTreeSet<u64>)| count + topics - own.len();
+            if shares
+                .values()
+                .all(|share| load(share) <= capacity.max(topics))
+            {
+                break;
+            }
+            pods *= 2;
+        }
+        pods as u32
     }
 
     /// The partition to subscribe next, and whether its topic has no active partition.

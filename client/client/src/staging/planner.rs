@@ -75,12 +75,14 @@ pub(crate) struct Planner {
     regrow_cooldowns: u32,
     next_growth: Duration,
     next_rotation: Duration,
-    /// Since when memory or saturation has kept partitions parked.
+    /// Since when memory has kept partitions parked.
     limited_since: Option<Duration>,
     state: CoverageState,
     unmet: usize,
     pressure: f64,
     pressure_held_until: Duration,
+    pods_needed: u32,
+    pods_held_until: Duration,
     partitions_shed: u64,
 }
 
@@ -114,6 +116,8 @@ impl Planner {
             unmet: 0,
             pressure: 0.0,
             pressure_held_until: Duration::ZERO,
+            pods_needed: 1,
+            pods_held_until: Duration::ZERO,
             partitions_shed: 0,
         }
     }
@@ -217,6 +221,7 @@ impl Planner {
             active: self.partitions.count(Status::Active),
             unmet: self.unmet,
             pressure: self.pressure,
+            pods_needed: self.pods_needed,
             shed: self.partitions_shed,
             memory: self.memory,
             prefetched_bytes: self.buffered() as u64,
@@ -399,7 +404,8 @@ impl Planner {
         let is_complete = self.slots + refused >= self.partitions.len();
         let is_high = self.high_since.is_some();
         let is_cooling = self.last_shed.is_some() && !self.has_grown_since_shed;
-        let is_blocked = is_cooling || !self.has_room_for(self.cost_of_a_partition());
+        let has_room = self.has_room_for(self.cost_of_a_partition());
+        let is_blocked = is_cooling || !has_room;
         let is_at_floor = is_high
             && (self.slots <= self.settings.floor
                 || self.partitions.next_to_shed(self.now, self.share).is_none());
@@ -426,6 +432,8 @@ impl Planner {
         }
         self.limited_since = match state {
             CoverageState::Full | CoverageState::Growing => None,
+            // Another pod would not help an application that has paused itself.
+            CoverageState::Saturated if has_room => None,
             _ => self.limited_since.or(Some(self.now)),
         };
         self.update_pressure(is_at_floor, is_complete);
@@ -435,10 +443,15 @@ impl Planner {
     fn update_pressure(&mut self, is_at_floor: bool, is_complete: bool) {
         let delay = self.settings.cooldown * 2;
         let is_lasting = self.limited_since.is_some_and(|at| at + delay <= self.now);
+        let mut pods_needed = 1;
         self.unmet = 0;
         if !is_complete && (is_at_floor || is_lasting) {
             let share = self.partitions.share_size(self.now, self.share);
             self.unmet = share.saturating_sub(self.slots);
+            pods_needed = self.partitions.pods_needed(self.now, self.slots);
+        }
+        if pods_needed >= self.pods_needed || self.pods_held_until <= self.now {
+            (self.pods_needed, self.pods_held_until) = (pods_needed, self.now + delay);
         }
         let pressure = self.unmet as f64 / self.slots.max(1) as f64;
         if pressure >= self.pressure || self.pressure_held_until <= self.now {

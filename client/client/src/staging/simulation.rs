@@ -407,6 +407,38 @@ fn without_a_pod_count_the_pressure_gives_the_pods_needed_in_all() {
     assert_eq!(world.holes(), 54 - taken, "the pods overlap");
 }
 
+/// The manifests' query, for pods with room for 4 to 30 partitions.
+#[test]
+fn an_autoscaler_that_follows_the_pods_needed_leaves_no_partition_unserved() {
+    for topics in [&[24][..], &[18, 18, 18], &UNEQUAL, &[1, 1, 30]] {
+        for mebibytes in [40, 60, 85, 100, 130, 200, 280] {
+            let mut world = World::stateful(topics, mebibytes);
+            world.backlogs.fill(0);
+            let pod = |index| Some(staged().batch(1).pod_index(index));
+            world.add_pod(pod(0));
+            world.run(150);
+            let needed = world.pods[0]
+                .planner
+                .as_ref()
+                .unwrap()
+                .coverage()
+                .pods_needed;
+            let least = (1.0 + world.pods[0].pressure()).ceil() as u32;
+            (1..needed).for_each(|index| world.add_pod(pod(index)));
+            world.run(90);
+            assert_eq!(
+                world.holes(),
+                0,
+                "{needed} pods for {topics:?} of {mebibytes} MiB"
+            );
+            assert!(
+                topics.len() > 1 || needed < 2 * least,
+                "{needed} for {least}"
+            );
+        }
+    }
+}
+
 #[test]
 fn partitions_that_do_not_fit_take_turns() {
     let mut world = World::stateful(&UNEQUAL, 70);

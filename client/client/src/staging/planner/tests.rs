@@ -110,7 +110,8 @@ fn a_saturated_application_gets_no_more_partitions() {
     driver.planner.set_saturated(true);
     assert_eq!(driver.run(400, 10), 4);
     assert_eq!(driver.state(), CoverageState::Saturated);
-    assert_eq!(driver.planner.coverage().pressure, 9.0);
+    let coverage = driver.planner.coverage();
+    assert_eq!((coverage.pressure, coverage.pods_needed), (0.0, 1));
     driver.planner.set_saturated(false);
     assert_eq!(driver.run(1, 10), 8);
 }
