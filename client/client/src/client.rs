@@ -28,7 +28,7 @@ pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The client reconnects by itself, and its producers and consumers follow a topic that has migrated to
 /// another cluster, with the same credentials; see [`Failover`] for what that means. It runs on the tokio
 /// runtime that it was created on, until it is closed or until it and all its producers and consumers are
-/// dropped.
+/// dropped. If that runtime ends first, they all fail as after a close.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>);
 
@@ -191,6 +191,11 @@ impl Client {
         &self.0.driver
     }
 
+    /// Has the checks of a failover look this topic up.
+    pub(crate) fn note_topic(&self, topic: &TopicName) {
+        self.0.selector.note_topic(topic);
+    }
+
     pub(crate) fn coordinators(&self) -> &Coordinators {
         &self.0.coordinators
     }
@@ -320,6 +325,7 @@ impl ClientBuilder {
 
     /// Connects. Each host of the URL is tried once, for at most the operation timeout; if none
     /// accepts, the [failover](Self::failover) clusters are, and then the first one's error is returned.
+    /// With a failover, a cluster that answers no lookup is used only if no other does.
     ///
     /// # Panics
     /// If it is not called on a tokio runtime with I/O and time enabled.

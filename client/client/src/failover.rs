@@ -1,9 +1,11 @@
 //! Chooses the cluster that a client uses.
 
 use crate::driver::{self, DriverHandle, Endpoint, Settings};
+use crate::health::Health;
 use crate::util::lock;
 use crate::{Cluster, Error, Result};
 use futures_util::future::join_all;
+use hulse_model::TopicName;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,16 +18,20 @@ const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// Moves a client to another cluster while its primary one is down, and back; see
 /// [`ClientBuilder::failover`](crate::ClientBuilder::failover). A cluster is up if it accepts a
-/// connection with the credentials.
+/// connection with the credentials, answers the lookup of a topic that the client uses, and the broker that it
+/// names answers too. The client's latest 16 topics take turns. A check stores nothing, so it does not notice
+/// a cluster that only lacks bookies.
 ///
-/// Message ids and transactions belong to one cluster, so this happens at each move, also when the broker
+/// Message ids, sequence ids, exclusive access and transactions belong to one cluster, so this happens at each move, also when the broker
 /// reports that a topic has migrated:
 ///
 /// | What | In the other cluster |
 /// | --- | --- |
-/// | Messages without a receipt | Are sent again, so both clusters may have them |
+/// | Messages without a receipt | Are sent again, so both clusters may have them. A chunked message starts again at its first chunk. |
+/// | Sequence ids | Go on above the last one that the cluster has from the producer's name, unless the application [chooses them](crate::MessageBuilder::sequence_id) |
+/// | Exclusive access | Is asked for again, but never by fencing. The producer is [fenced](crate::ErrorKind::Fenced) if the topic has another, or has had another since the producer left that cluster. |
 /// | Received messages | Are [revoked](crate::ErrorKind::Revoked), and queued acks are dropped |
-/// | A subscription | Continues where that cluster has it, or is created at the oldest message. [Replicate its state](crate::ConsumerBuilder::replicate_subscription_state) to have fewer duplicates. |
+/// | A subscription | Continues where that cluster has it, or is created at the oldest message, also on the partitions that staging has not taken. [Replicate its state](crate::ConsumerBuilder::replicate_subscription_state) to have fewer duplicates. |
 /// | A reader, a table view | Start again at the oldest message. Unless the topic has migrated, a view that has caught up removes the keys that it has not found again. |
 /// | An id from before | Is an error in a seek or an ack. A reader that is to start there starts at the oldest message. An id that was serialized does not tell its cluster. |
 /// | An open transaction | Cannot go on, and times out where it is. New ones are opened in the client's cluster, so call [`switch_cluster`](crate::Client::switch_cluster) after a migration. |
@@ -76,7 +82,7 @@ impl Failover {
         }
     }
 
-    /// The time between two checks, and for which a check waits, but at least 2 s. Default: 10 s.
+    /// The time between two checks, and for which a check waits for a connection and then for its lookup, but at least 2 s. Default: 10 s.
     pub fn check_interval(self, check_interval: Duration) -> Failover {
         Failover {
             check_interval,
@@ -95,6 +101,7 @@ pub(crate) struct Selector {
     settings: Settings,
     defaults: Cluster,
     failover: Option<Failover>,
+    health: Health,
     secondaries: Vec<Candidate>,
     current: Mutex<Candidate>,
     /// Locked during a switch.
@@ -116,7 +123,11 @@ impl Selector {
             ));
         }
         let primary = Candidate::new(&settings, &first, endpoint)?;
+        let interval = failover
+            .as_ref()
+            .map_or(Duration::ZERO, |it| it.check_interval);
         let mut selector = Selector {
+            health: Health::new(&settings, interval.max(CHECK_TIMEOUT_MIN)),
             settings,
             defaults: first,
             failover,
@@ -139,16 +150,30 @@ impl Selector {
         lock(&self.current).url.clone()
     }
 
-    /// Starts the client's driver in the first cluster that is up.
+    /// Has the checks look this topic up.
+    pub fn note_topic(&self, topic: &TopicName) {
+        if self.failover.is_some() {
+            self.health.note_topic(topic);
+        }
+    }
+
+    /// Starts the client's driver in the first cluster that is up, or else in the primary one if that connects.
     pub async fn connect(self: &Arc<Selector>) -> Result<DriverHandle> {
         let primary = self.primary.lock().await.clone();
         let mut connected = primary.connect(self.settings.clone()).await;
-        for other in &self.secondaries {
-            if connected.as_ref().is_err_and(Error::is_retryable)
-                && let Ok(driver) = other.connect(self.settings.clone()).await
-            {
-                tracing::warn!("{} is down; using {}", primary.hosts(), other.hosts());
-                (connected, *lock(&self.current)) = (Ok(driver), other.clone());
+        let is_down = match &connected {
+            Ok(driver) => self.failover.is_some() && !self.health.serves(driver, None).await,
+            Err(error) => error.is_retryable(),
+        };
+        if is_down {
+            for other in &self.secondaries {
+                if let Ok(driver) = other.connect(self.settings.clone()).await
+                    && self.health.serves(&driver, None).await
+                {
+                    tracing::warn!("{} is down; using {}", primary.hosts(), other.hosts());
+                    (connected, *lock(&self.current)) = (Ok(driver), other.clone());
+                    break;
+                }
             }
         }
         let driver = connected?;
@@ -183,11 +208,17 @@ impl Selector {
         (switched.await).inspect_err(|_| *lock(&self.current) = previous)
     }
 
+    async fn is_up(&self, cluster: &Candidate, topic: Option<&TopicName>) -> bool {
+        let mut settings = self.settings.clone();
+        settings.protocol.operation_timeout = self.health.patience();
+        match cluster.connect(settings).await {
+            Ok(driver) => self.health.serves(&driver, topic).await,
+            Err(_) => false,
+        }
+    }
+
     /// Never returns.
     async fn watch(&self, driver: &DriverHandle, failover: &Failover) {
-        let mut settings = self.settings.clone();
-        settings.protocol.operation_timeout = failover.check_interval.max(CHECK_TIMEOUT_MIN);
-        let is_up = async |it: &Candidate| it.connect(settings.clone()).await.is_ok();
         // Since when the current cluster has been down, and the primary one up again.
         let (mut down_since, mut up_since, mut checked) = (None, None, String::new());
         let has_lasted = |since: &mut Option<Instant>, is_so: bool, delay| {
@@ -203,6 +234,8 @@ impl Selector {
             if std::mem::replace(&mut checked, current.url.clone()) != current.url {
                 (down_since, up_since) = (None, None);
             }
+            let topic = self.health.next_topic();
+            let is_up = async |cluster: &Candidate| self.is_up(cluster, topic.as_ref()).await;
             let mut target = None;
             if let Some(delay) = failover
                 .switch_back_delay

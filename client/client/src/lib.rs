@@ -68,6 +68,8 @@ mod error;
 mod failover;
 #[doc(hidden)]
 pub mod gateway;
+mod health;
+mod lookup;
 mod memory;
 mod message;
 mod message_id;

@@ -3,6 +3,7 @@
 use super::TransactionId;
 use super::requests::{Request, check};
 use crate::client::parse_topic;
+use crate::lookup::Listener;
 use crate::requests::unexpected;
 use crate::util::{lock, random};
 use crate::{Client, Error, ErrorKind, Result};
@@ -10,20 +11,15 @@ use hulse_model::RequestId;
 use hulse_pulsar_wire::client::{ClusterId, Route};
 use hulse_pulsar_wire::proto::CommandLookupTopic;
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 /// The owner of each partition runs the coordinator with that number.
 const TOPIC: &str = "persistent://pulsar/system/transaction_coordinator_assign";
 
-/// As in the Java client.
-const REDIRECTS_MAX: u32 = 20;
-
 pub(crate) struct Coordinators {
-    is_tls: bool,
+    listener: Listener,
     prefers_service_url: bool,
-    listener_name: Option<String>,
     counts: Mutex<BTreeMap<ClusterId, u64>>,
     /// `None` is the service URL.
     routes: Mutex<BTreeMap<(ClusterId, u64), Option<Route>>>,
@@ -36,9 +32,11 @@ impl Coordinators {
         listener_name: Option<String>,
     ) -> Coordinators {
         Coordinators {
-            is_tls,
+            listener: Listener {
+                is_tls,
+                name: listener_name,
+            },
             prefers_service_url,
-            listener_name,
             counts: Mutex::default(),
             routes: Mutex::default(),
         }
@@ -164,39 +162,17 @@ impl Client {
     }
 
     async fn look_up_coordinator(&self, cluster: ClusterId, coordinator: u64) -> Result<Route> {
-        let (mut asked, mut authoritative) = (None, None);
-        for _ in 0..=REDIRECTS_MAX {
-            let advertised_listener_name = self.coordinators().listener_name.clone();
-            let request = move |request_id| {
+        let send = |route, request| {
+            let build = move |request_id| {
                 Cmd::LookupTopic(CommandLookupTopic {
-                    topic: Some(format!("{TOPIC}-partition-{coordinator}")),
                     request_id,
-                    authoritative,
-                    advertised_listener_name,
-                    ..Default::default()
+                    ..request
                 })
             };
-            let response = match self.call_broker(cluster, asked, request).await? {
-                Cmd::LookupTopicResponse(it) => it,
-                other => return Err(unexpected(&other)),
-            };
-            let url = match self.coordinators().is_tls {
-                true => response.broker_service_url_tls(),
-                false => response.broker_service_url(),
-            };
-            match (response.response(), Route::from_lookup(&response, url)) {
-                (LookupType::Failed, _) => {
-                    return Err(Error::from_broker(response.error, response.message()));
-                }
-                (_, None) => break,
-                (LookupType::Connect, Some(route)) => return Ok(route),
-                (LookupType::Redirect, route) => {
-                    (asked, authoritative) = (route, response.authoritative)
-                }
-            }
-        }
-        let text = format!("the lookup of transaction coordinator {coordinator} led to no broker");
-        Err(Error::new(ErrorKind::Unavailable, text))
+            self.call_broker(cluster, route, build)
+        };
+        let topic = format!("{TOPIC}-partition-{coordinator}");
+        self.coordinators().listener.find_owner(&topic, send).await
     }
 
     fn call_broker(
