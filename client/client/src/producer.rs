@@ -43,6 +43,8 @@ const OBSERVER_OVERHEAD: usize = 600;
 pub(crate) struct Registration {
     pub max_message_size: usize,
     pub schema_version: Option<Bytes>,
+    /// How far the automatic sequence ids have been raised in all, above those of other processes.
+    pub sequence_id_shift: u64,
 }
 
 /// Publishes to a topic and all partitions that it has or gets; see

@@ -15,13 +15,16 @@
 //!
 //! [`Client`] composes them for one connection. Its caller supplies frames, timeouts and application
 //! requests as [`ClientInput`], and gets frames and events back as [`ClientEffect`]. Start with
-//! [`interface`], then [`Client`]. [`Pool`] has a [`Client`] for each broker.
+//! [`interface`], then [`Client`]. [`Pool`] has a [`Client`] for each broker, and moves producers
+//! and consumers between clusters; `cluster_state` decides what they take along.
 
 pub mod interface;
 pub mod received;
 pub mod settings;
 
 mod acks;
+mod cluster_state;
+mod congestion;
 mod connection;
 mod consumer;
 mod context;
@@ -39,12 +42,12 @@ pub use consumer::Consumer;
 pub use context::Context;
 pub use interface::{
     Ack, AuthData, ChunkInfo, ClientEffect, ClientError, ClientEvent, ClientFrame, ClientInput,
-    ClientRequest, CreateProducer, EncodedEntry, MessageId, Origin, OutMessage, PendingAck,
-    Subscribe,
+    ClientRequest, CreateProducer, EncodedEntry, MessageId, Numbering, Origin, OutMessage,
+    PendingAck, Subscribe,
 };
 pub use lifecycle::{LifecycleInput, Stage};
 pub use lookup::{Lookup, LookupOutcome, Route};
-pub use producer::Producer;
+pub use producer::{ENTRY_PADDING, Producer};
 pub use received::Received;
 pub use requests::{Handle, Request};
 pub use settings::{ClientSettings, OriginalPrincipal};

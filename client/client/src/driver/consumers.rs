@@ -286,7 +286,16 @@ impl State {
         self.wake_stalled();
     }
 
-    fn is_open(&self, id: ConsumerId) -> bool {
+    /// Whether frames wait for the link on a consumer's connection.
+    pub fn is_congested(&mut self, id: ConsumerId) -> bool {
+        let congestion = (self.pool).with_consumer(self.now, id, |_, ctx, connection| {
+            connection.check_congestion(ctx)
+        });
+        congestion.unwrap_or(false)
+    }
+
+    /// Whether the broker has accepted a consumer on its current connection.
+    pub fn is_open(&self, id: ConsumerId) -> bool {
         (self.pool.consumer(id)).is_some_and(|consumer| consumer.stage() == Stage::Open)
     }
 }

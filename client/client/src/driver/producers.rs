@@ -1,14 +1,13 @@
 //! The driver's side of each partition's producer: receipts and send timeouts.
 
 use super::{Reply, State};
-use crate::client::BACKOFF_MAX;
 use crate::message_id::Origin;
 use crate::producer::{PendingSend, Registration, Reservation};
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
 use hulse_model::{Instant, Position, ProducerId};
 use hulse_pulsar_wire::client::{
-    ClientError, ClientRequest, ConnectionId, CreateProducer, EncodedEntry, Handle,
+    ClientError, ClientRequest, ConnectionId, CreateProducer, EncodedEntry, Handle, Stage,
 };
 use hulse_pulsar_wire::proto::ServerError;
 use std::collections::{BTreeMap, VecDeque};
@@ -46,8 +45,6 @@ struct Slot {
     has_warned: bool,
     /// Whether its creation waits while the backlog quota holds producers.
     waits_for_quota: bool,
-    /// When the backlog quota last held it.
-    blocked_at: Option<Instant>,
     /// Why the broker has last refused to open it, while it is not open.
     rejection: Option<Error>,
 }
@@ -93,7 +90,6 @@ impl State {
             failure: None,
             has_warned: false,
             waits_for_quota,
-            blocked_at: None,
             rejection: None,
         };
         self.producers.slots.insert(options.producer_id, slot);
@@ -102,9 +98,11 @@ impl State {
 
     /// Whether the broker makes a producer wait, for exclusive access or for the backlog quota.
     pub fn is_producer_waiting(&self, id: ProducerId) -> bool {
-        let blocked_at = self.producers.slots.get(&id).and_then(|it| it.blocked_at);
-        blocked_at.is_some_and(|at| self.now.instant.since(at) <= BACKOFF_MAX)
-            || self.pool.producer(id).is_some_and(|it| it.is_queued())
+        self.pool.producer(id).is_some_and(|it| it.is_waiting())
+    }
+
+    pub fn is_producer_open(&self, id: ProducerId) -> bool {
+        (self.pool.producer(id)).is_some_and(|producer| producer.stage() == Stage::Open)
     }
 
     pub fn close_producer(&mut self, id: ProducerId, reply: Reply<()>) {
@@ -178,6 +176,7 @@ impl State {
             *lock(&slot.registration) = Registration {
                 max_message_size: producer.max_message_size() as usize,
                 schema_version: producer.schema_version().cloned(),
+                sequence_id_shift: producer.sequence_id_shift(),
             };
         }
     }
@@ -247,9 +246,9 @@ impl Producers {
         }
     }
 
-    pub fn set_blocked(&mut self, id: ProducerId, now: Instant, error: Error) {
+    pub fn set_blocked(&mut self, id: ProducerId, error: Error) {
         if let Some(slot) = self.slots.get_mut(&id) {
-            (slot.blocked_at, slot.rejection) = (Some(now), Some(error.clone()));
+            slot.rejection = Some(error.clone());
             if slot.opened.is_some() && !slot.waits_for_quota {
                 slot.has_warned = true;
                 slot.fail(error);

@@ -128,8 +128,7 @@ impl State {
             Event::ProducerReopened { producer_id } => self.update_registration(producer_id),
             Event::ProducerBlocked { producer_id, error } => {
                 let cause = Error::from_core(error.clone());
-                self.producers
-                    .set_blocked(producer_id, self.now.instant, cause);
+                self.producers.set_blocked(producer_id, cause);
                 self.producers.warn(producer_id, |topic| {
                     format!("publishing to {topic} is blocked: {error}; waiting until that ends")
                 });

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use hulse_model::TopicName;
 use hulse_model::hash::{java_string_hash, murmur3_32};
 use hulse_pulsar_wire::batch::BatchBuilder;
-use hulse_pulsar_wire::client::EncodedEntry;
+use hulse_pulsar_wire::client::{EncodedEntry, Numbering};
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -53,6 +53,11 @@ struct Partition {
     transaction: Option<TransactionId>,
     max_batch_bytes: usize,
     next_sequence_id: u64,
+    /// Once the application has chosen an id, the later ones follow from it.
+    numbering: Numbering,
+    /// The latest `Registration::sequence_id_shift`, and how much of it `next_sequence_id` includes.
+    seen_shift: u64,
+    applied_shift: u64,
     /// At most one, unless they are by key.
     batches: Vec<Batch>,
     batch_of_key: HashMap<Vec<u8>, usize>,
@@ -107,6 +112,12 @@ impl Batcher {
             max_batch_bytes: (self.sink.encoder.max_batch_bytes(max_message_size)).min(max_bytes),
             next_sequence_id: (self.first_sequence_id)
                 .unwrap_or(producer.last_sequence_id.map_or(0, |last| last + 1)),
+            numbering: match self.first_sequence_id {
+                Some(_) => Numbering::ByApplication,
+                None => Numbering::Automatic,
+            },
+            seen_shift: 0,
+            applied_shift: 0,
             producer,
             index: name.partition(),
             name,
@@ -157,6 +168,7 @@ impl Batcher {
             partition.flush(sink);
             partition.transaction = transaction;
         }
+        partition.update_numbering(sink, draft.metadata.sequence_id.is_some());
         let next = partition.next_sequence_id;
         let sequence_id = *draft.metadata.sequence_id.get_or_insert(next);
         // The broker drops a whole batch as a duplicate if its first message is one.
@@ -267,6 +279,22 @@ impl Batcher {
 }
 
 impl Partition {
+    /// Call before a message is numbered. A batch has one kind of ids, without a jump.
+    #[inline]
+    fn update_numbering(&mut self, sink: &mut Sink, has_own_id: bool) {
+        if self.numbering != Numbering::Automatic {
+            return;
+        }
+        if has_own_id {
+            self.flush(sink);
+            self.numbering = Numbering::ByApplication;
+        } else if self.applied_shift < self.seen_shift {
+            self.flush(sink);
+            self.next_sequence_id += self.seen_shift - self.applied_shift;
+            self.applied_shift = self.seen_shift;
+        }
+    }
+
     fn send_alone(
         &mut self,
         sink: &mut Sink,
@@ -363,11 +391,18 @@ impl Partition {
     }
 
     /// Fills `sink.entries`.
-    fn encode(&self, sink: &mut Sink, mut metadata: MessageMetadata, payload: Bytes) -> Result<()> {
+    fn encode(
+        &mut self,
+        sink: &mut Sink,
+        mut metadata: MessageMetadata,
+        payload: Bytes,
+    ) -> Result<()> {
         let Registration {
             max_message_size,
             schema_version,
+            sequence_id_shift,
         } = lock(&self.producer.registration).clone();
+        self.seen_shift = sequence_id_shift;
         metadata.producer_name = Some(self.producer.name.clone());
         metadata.publish_time = Some(unix_millis(SystemTime::now()));
         metadata.schema_version = schema_version;
@@ -379,6 +414,9 @@ impl Partition {
 
     /// Sends `sink.entries`. The last one completes `send`.
     fn send(&mut self, sink: &mut Sink, send: PendingSend) {
+        for entry in &mut sink.entries {
+            entry.numbering = self.numbering;
+        }
         let Some(last) = sink.entries.pop() else {
             return;
         };

@@ -5,7 +5,7 @@ use crate::encryption::Encryptor;
 use crate::{Compression, Error, ErrorKind, Result};
 use bytes::Bytes;
 use hulse_pulsar_wire::Message as _;
-use hulse_pulsar_wire::client::EncodedEntry;
+use hulse_pulsar_wire::client::{ENTRY_PADDING, EncodedEntry};
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata};
 use std::io::{self, Write};
@@ -26,6 +26,9 @@ pub(super) struct Encoder {
     encryptor: Option<Encryptor>,
     /// Set if chunking is enabled.
     max_chunk_bytes: Option<usize>,
+    /// How far an entry that cannot be split may exceed the broker's limit. A dead letter has more properties
+    /// than its original, which may have had just that size.
+    padding: usize,
 }
 
 impl Encoder {
@@ -42,6 +45,11 @@ impl Encoder {
             zstd: None,
             encryptor: encryptor.transpose().map_err(encryption_error)?,
             max_chunk_bytes: options.chunking.then_some(max_chunk_bytes),
+            padding: if options.is_internal {
+                ENTRY_PADDING
+            } else {
+                0
+            },
         })
     }
 
@@ -63,10 +71,11 @@ impl Encoder {
         let payload = (self.compress(&mut metadata, payload))
             .map_err(|error| Error::invalid(format!("cannot compress the message: {error}")))?;
         // Consumers decrypt each chunk by itself.
-        let is_whole =
-            metadata.num_messages_in_batch.is_some() || !metadata.encryption_keys.is_empty();
+        let is_whole = metadata.num_messages_in_batch.is_some()
+            || !metadata.encryption_keys.is_empty()
+            || metadata.chunk_id.is_some();
         let Some(max_chunk_bytes) = self.max_chunk_bytes.filter(|_| !is_whole) else {
-            entries.push(self.entry(metadata, &payload, max_message_size)?);
+            entries.push(self.entry(metadata, &payload, max_message_size + self.padding)?);
             return Ok(());
         };
         let uuid = format!("{}-{}", metadata.producer_name(), metadata.sequence_id());
@@ -82,7 +91,10 @@ impl Encoder {
         metadata.total_chunk_msg_size = Some(payload.len() as i32);
         for (index, chunk) in (0..).zip(payload.chunks(chunk_bytes)) {
             metadata.chunk_id = Some(index);
-            entries.push(self.entry(metadata.clone(), chunk, max_message_size)?);
+            entries.push(EncodedEntry {
+                has_more_chunks: index + 1 < metadata.num_chunks_from_msg(),
+                ..self.entry(metadata.clone(), chunk, max_message_size)?
+            });
         }
         Ok(())
     }
@@ -110,6 +122,7 @@ impl Encoder {
             is_chunk: metadata.chunk_id.is_some(),
             transaction: metadata.txnid_most_bits.zip(metadata.txnid_least_bits),
             bytes,
+            ..EncodedEntry::default()
         })
     }
 

@@ -88,6 +88,7 @@ impl Shared {
 /// Starts the task, and waits until it has opened all partitions.
 pub(super) async fn start(client: Client, mut options: Options) -> Result<Handle> {
     let topic = parse_topic(&options.topic)?;
+    client.note_topic(&topic);
     if options.chunking && topic.domain() != Domain::Persistent {
         return Err(Error::invalid("chunking needs a persistent topic"));
     }
@@ -114,6 +115,7 @@ pub(super) async fn start(client: Client, mut options: Options) -> Result<Handle
         client: client.clone(),
         shared: shared.clone(),
         ids: Mutex::default(),
+        _fails_sends: FailsSends(shared.clone()),
         claimed,
     };
     client.spawn(supervisor.run(started, close_requests, client_close));
@@ -141,6 +143,19 @@ struct Supervisor {
     /// The producers that must be closed, in the order of their partitions.
     ids: Mutex<Vec<ProducerId>>,
     claimed: Claimed,
+    _fails_sends: FailsSends,
+}
+
+/// The task is dropped when its runtime ends. Nothing would then send a batch, or fail it.
+struct FailsSends(Arc<Shared>);
+
+impl Drop for FailsSends {
+    fn drop(&mut self) {
+        self.0.pending.memory.close();
+        let mut batcher = lock(&self.0.batcher);
+        batcher.close();
+        batcher.flush();
+    }
 }
 
 impl Supervisor {
@@ -230,6 +245,9 @@ impl Supervisor {
         }
         loop {
             self.discovery.tick().await;
+            if !self.may_add_partitions().await {
+                continue;
+            }
             let count = lock(&self.ids).len();
             if let Err(error) = self.open_partitions().await {
                 let topic = &self.shared.topic;
@@ -238,6 +256,28 @@ impl Supervisor {
                 self.close(&added).await;
             }
         }
+    }
+
+    /// A producer that has lost its exclusive access must not take a new partition from its successor. So it
+    /// waits, for up to the operation timeout, until it has the first partition again.
+    async fn may_add_partitions(&self) -> bool {
+        let first = lock(&self.ids).first().copied();
+        let Some(id) = first.filter(|_| self.shared.options.access_mode != AccessMode::Shared)
+        else {
+            return true;
+        };
+        let has_first = self.client.retry(|| {
+            self.client.driver().ask(move |state, reply| {
+                reply.send(match state.is_producer_open(id) {
+                    true => Ok(()),
+                    false => Err(Error::new(
+                        ErrorKind::Unavailable,
+                        "the producer is not connected",
+                    )),
+                });
+            })
+        });
+        has_first.await.is_ok()
     }
 
     /// Returns after an operation timeout in which the broker has not told a producer to wait.

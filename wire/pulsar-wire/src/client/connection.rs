@@ -1,5 +1,6 @@
 //! One connection: handshake, keepalive, reconnect backoff, request ids and deadlines.
 
+use crate::client::congestion::Congestion;
 use crate::client::context::Context;
 use crate::client::interface::{AuthData, ClientEffect, ClientEvent};
 use crate::client::requests::{PendingRequests, Request};
@@ -32,6 +33,7 @@ pub struct Connection {
     supports_topic_watchers: bool,
     requests: PendingRequests,
     auth_data: Option<AuthData>,
+    congestion: Congestion,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -81,6 +83,7 @@ impl Connection {
             supports_topic_watchers: false,
             requests: PendingRequests::default(),
             auth_data: None,
+            congestion: Congestion::default(),
         }
     }
 
@@ -140,6 +143,7 @@ impl Connection {
     pub fn start_handshake(&mut self, ctx: &mut Context<'_>, proxy_target: Option<&str>) {
         let next_tick = ctx.instant().after(self.settings.keepalive_interval);
         self.state = State::Handshaking { next_tick };
+        self.congestion = Congestion::on_connect(ctx.instant());
         let auth_data = self.auth_data.as_ref();
         let is_replicator = self.settings.is_replicator;
         let original = self.settings.original.as_ref();
@@ -183,11 +187,12 @@ impl Connection {
         }
         match (self.state, command) {
             (State::Up { .. }, Cmd::Ping(_)) => ctx.send(Cmd::Pong(CommandPong {})),
-            (State::Up { .. }, Cmd::Pong(_)) => {}
+            (State::Up { .. }, Cmd::Pong(_)) => self.congestion.on_response(ctx.instant()),
             (State::Up { .. }, Cmd::AuthChallenge(_)) if self.auth_data.is_some() => {
                 return Ok(Some(Incoming::AuthChallenge));
             }
             (State::Up { .. }, command) => {
+                self.congestion.on_other_frame();
                 let payload = frame.payload.unwrap_or_default();
                 return Ok(Some(Incoming::Command(command, payload)));
             }
@@ -232,6 +237,21 @@ impl Connection {
         }
     }
 
+    /// Whether frames that the broker has sent are waiting for the link. It may send a PING to find out, so
+    /// the answer is current only if it is asked regularly.
+    pub fn check_congestion(&mut self, ctx: &mut Context<'_>) -> bool {
+        let State::Up {
+            receiving_since, ..
+        } = self.state
+        else {
+            return false;
+        };
+        if self.congestion.start_probe(ctx.instant()) {
+            ctx.send(Cmd::Ping(CommandPing {}));
+        }
+        receiving_since.is_some() || self.congestion.is_congested(ctx.instant())
+    }
+
     fn complete_handshake(&mut self, ctx: &mut Context<'_>, connected: &CommandConnected) {
         let next_tick = ctx.instant().after(self.settings.keepalive_interval);
         self.state = State::Up {
@@ -240,6 +260,7 @@ impl Connection {
             receiving_since: None,
         };
         self.failures = 0;
+        self.congestion.on_response(ctx.instant());
         self.is_hulse = connected.server_version().starts_with("Hulse/");
         let flags = connected.feature_flags.as_ref();
         self.supports_topic_watchers = flags.is_some_and(FeatureFlags::supports_topic_watchers);

@@ -1,6 +1,7 @@
 //! One consumer: subscription, message delivery, flow control and acks.
 
 use crate::client::acks::{AckTracker, to_wire_id};
+use crate::client::cluster_state::{ClusterState, Start};
 use crate::client::connection::{CloseReason, Connection};
 use crate::client::context::Context;
 use crate::client::interface::{Ack, ClientError, ClientEvent, PendingAck, Subscribe};
@@ -13,7 +14,7 @@ use crate::client::requests::{Handle, Request};
 use crate::client::settings::ClientSettings;
 use crate::proto::base_command::Cmd;
 use crate::proto::command_ack::{AckType, ValidationError};
-use crate::proto::command_subscribe::{InitialPosition, SubType};
+use crate::proto::command_subscribe::SubType;
 use crate::proto::{
     CommandAck, CommandFlow, CommandMessage, CommandRedeliverUnacknowledgedMessages,
     CommandSubscribe, MessageIdData,
@@ -27,7 +28,9 @@ use std::sync::Arc;
 pub struct Consumer {
     settings: Arc<ClientSettings>,
     lifecycle: Lifecycle,
+    /// Its starts are only the first ones; `cluster` has the current.
     options: Subscribe,
+    cluster: ClusterState,
     /// Incremented on every successful SUBSCRIBE. Permits are valid for one incarnation only.
     incarnation: u64,
     /// The most permits that may be granted and not yet returned.
@@ -50,6 +53,10 @@ impl Consumer {
         Consumer {
             lifecycle: Lifecycle::new(settings.clone(), Handle::Consumer(options.consumer_id)),
             settings,
+            cluster: ClusterState {
+                start: Start::of(&options),
+                ..ClusterState::default()
+            },
             options,
             incarnation: 0,
             window: 0,
@@ -82,8 +89,8 @@ impl Consumer {
         if is_lost && self.lifecycle.is_open() && self.options.whole_entries {
             ctx.emit(ClientEvent::ConsumerDetached { consumer_id });
         }
-        if input == LifecycleInput::Moved {
-            self.forget_positions();
+        if let LifecycleInput::Moved { from, to } = input {
+            self.cluster.switch(from, to, self.lifecycle.was_open());
         }
         match self.lifecycle.handle(ctx, connection, input) {
             Some(Transition::Opening(request_id)) => self.send_subscribe(ctx, request_id),
@@ -99,23 +106,9 @@ impl Consumer {
         }
     }
 
-    /// In another cluster, only the oldest message is sure not to follow one that was missed.
-    fn forget_positions(&mut self) {
-        let (options, was_open) = (&mut self.options, self.lifecycle.was_open());
-        match options
-            .start
-            .as_mut()
-            .or(options.non_durable_start.as_mut())
-        {
-            Some(&mut Position::LATEST) if !was_open => {}
-            Some(start) => *start = Position::EARLIEST,
-            None => options.initial_position = InitialPosition::Earliest,
-        }
-    }
-
     fn send_subscribe(&mut self, ctx: &mut Context<'_>, request_id: RequestId) {
         self.early_active_change = None;
-        let options = &self.options;
+        let (options, start) = (&self.options, &self.cluster.start);
         ctx.send(Cmd::Subscribe(CommandSubscribe {
             topic: Some(options.topic.clone()),
             subscription: Some(options.subscription.clone()),
@@ -123,7 +116,7 @@ impl Consumer {
             consumer_id: Some(options.consumer_id),
             request_id: Some(request_id),
             consumer_name: Some(options.name.clone()),
-            initial_position: Some(options.initial_position as i32),
+            initial_position: Some(start.initial_position as i32),
             priority_level: Some(options.priority_level),
             key_shared_meta: options.key_shared_meta.clone(),
             metadata: properties(options.properties.clone()),
@@ -132,8 +125,8 @@ impl Consumer {
             read_compacted: options.read_compacted.then_some(true),
             replicate_subscription_state: options.is_replicated.then_some(true),
             schema: options.schema.clone(),
-            durable: options.start.or(options.non_durable_start).map(|_| false),
-            start_message_id: options.start.or(options.non_durable_start).map(to_wire_id),
+            durable: start.position().map(|_| false),
+            start_message_id: start.position().map(to_wire_id),
             force_topic_creation: options.must_exist.then_some(false),
             ..Default::default()
         }));
@@ -141,6 +134,7 @@ impl Consumer {
 
     fn handle_subscribed(&mut self, ctx: &mut Context<'_>) {
         self.lifecycle.set_open();
+        self.cluster.start.on_subscribed();
         self.incarnation += 1;
         self.outstanding = 0;
         self.window = match self.options.whole_entries {
@@ -261,7 +255,7 @@ impl Consumer {
             return true;
         }
         // The entries of a non-persistent topic have no positions.
-        if let Some(start) = &mut self.options.start
+        if let Some(start) = &mut self.cluster.start.of_reader
             && let Some(id) = &command.message_id
             && !self.options.topic.starts_with("non-persistent://")
         {
@@ -344,12 +338,12 @@ impl Consumer {
 
     /// The entry at which a non-durable subscription continues.
     pub fn start(&self) -> Option<Position> {
-        self.options.start
+        self.cluster.start.of_reader
     }
 
     /// Changes [`Consumer::start`] for the next incarnation. A durable subscription has none.
     pub fn set_start(&mut self, position: Position) {
-        self.options.start = self.options.start.map(|_| position);
+        self.cluster.start.of_reader = self.cluster.start.of_reader.map(|_| position);
         self.is_at_chosen_start = false;
     }
 
@@ -362,7 +356,7 @@ impl Consumer {
 
     /// Moves `Subscribe::non_durable_start`, if that is set.
     pub fn set_non_durable_start(&mut self, position: Position) {
-        self.options.non_durable_start = self.options.non_durable_start.map(|_| position);
+        self.cluster.start.of_non_durable = self.cluster.start.of_non_durable.map(|_| position);
     }
 
     /// Replaces a non-durable subscription by a new one at `position`.

@@ -144,11 +144,29 @@ pub struct EncodedEntry {
     pub messages: u32,
     /// Whether it is a chunk of a message.
     pub is_chunk: bool,
+    /// Whether further chunks of its message follow. Its `Sent` then waits for that of the last one, since
+    /// another cluster would need them all.
+    pub has_more_chunks: bool,
+    /// Who has chosen its sequence ids.
+    pub numbering: Numbering,
     /// The transaction in its metadata: the most and the least significant bits. If the entry has
     /// to be sent again, it fails unless the broker reports the duplicate.
     pub transaction: Option<(u64, u64)>,
     /// The bytes.
     pub bytes: Bytes,
+}
+
+/// What a producer may do with an entry whose sequence id the broker already has from another process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Numbering {
+    /// Nothing: the entry is passed on as it is.
+    #[default]
+    Unchanged,
+    /// The ids stand for the messages, so a duplicate is meant to be dropped. A batch that also has new
+    /// messages is stored whole.
+    ByApplication,
+    /// The ids only count the messages, so the entry gets higher ones.
+    Automatic,
 }
 
 /// What else is known of an entry that a replicator sends.
@@ -171,7 +189,7 @@ pub struct Subscribe {
     pub subscription: String,
     /// The subscription type.
     pub subscription_type: SubType,
-    /// Where to begin if the subscription is new.
+    /// Where to begin if the subscription is new. If it is missing at a reconnect, it begins at the earliest entry.
     pub initial_position: InitialPosition,
     /// Receiver queue size: messages in flight or not yet dequeued. At least 1.
     pub queue_size: u32,

@@ -1,5 +1,6 @@
 //! Opening, reopening and closing: the part that producers and consumers have in common.
 
+use crate::client::ClusterId;
 use crate::client::connection::Connection;
 use crate::client::context::Context;
 use crate::client::interface::{ClientError, ClientEvent};
@@ -64,7 +65,12 @@ pub enum LifecycleInput {
     /// The connection was lost, which completes a close.
     Disconnected,
     /// It is to be looked up in another cluster, and has no connection to the previous one.
-    Moved,
+    Moved {
+        /// The previous cluster.
+        from: ClusterId,
+        /// The new one.
+        to: ClusterId,
+    },
     /// An attempt that is scheduled is to wait no longer than the first backoff.
     RetrySoon,
     /// The application closes it.
@@ -95,6 +101,15 @@ pub(crate) struct Lifecycle {
     is_moving: bool,
     /// Time of the first retryable rejection.
     rejected_since: Option<Instant>,
+    /// What the broker has told it to wait for. It then has no retry timeout, also through an outage.
+    wait: Option<Wait>,
+}
+
+/// Why a broker lets a producer wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    ExclusiveAccess,
+    BacklogQuota,
 }
 
 impl Lifecycle {
@@ -107,6 +122,7 @@ impl Lifecycle {
             was_open: false,
             is_moving: false,
             rejected_since: None,
+            wait: None,
         }
     }
 
@@ -122,7 +138,16 @@ impl Lifecycle {
         self.was_open
     }
 
+    pub fn is_waiting(&self) -> bool {
+        self.wait.is_some()
+    }
+
+    pub fn wait_for(&mut self, wait: Wait) {
+        self.wait = Some(wait);
+    }
+
     pub fn set_open(&mut self) {
+        self.wait = None;
         self.stage = Stage::Open;
         self.failures = 0;
         (self.was_open, self.is_moving) = (true, false);
@@ -172,7 +197,7 @@ impl Lifecycle {
             (Input::Fail(error), _) => return self.finish(Transition::Failed(error)),
             (Input::Disconnected, Stage::Closing(_)) => return self.finish(Transition::Closed),
             (Input::Disconnected, _) => self.stage = Stage::Scheduled(Instant(0)),
-            (Input::Moved, _) => {
+            (Input::Moved { .. }, _) => {
                 self.is_moving = self.was_open;
                 self.schedule_retry(ctx);
                 ctx.emit(ClientEvent::Moved(self.handle));
@@ -225,7 +250,9 @@ impl Lifecycle {
             error.code,
             Some(ServerError::TopicTerminatedError | ServerError::ProducerFenced)
         );
-        if !is_retryable(error.code, self.was_open) && (is_over || !self.is_moving) {
+        // The queue for exclusive access can still have the producer of a lost connection.
+        let was_registered = self.was_open || self.wait == Some(Wait::ExclusiveAccess);
+        if !is_retryable(error.code, was_registered) && (is_over || !self.is_moving) {
             return self.finish(Transition::Failed(error));
         }
         let now = ctx.instant();
@@ -234,8 +261,7 @@ impl Lifecycle {
         let is_too_late = self.is_past_retry_timeout(now, next);
         ctx.emit(match self.handle {
             Handle::Producer(producer_id) if error.code == Some(BLOCKED) => {
-                // The retry timeout does not apply while the backlog quota blocks the producer.
-                self.rejected_since = None;
+                self.wait.get_or_insert(Wait::BacklogQuota);
                 ClientEvent::ProducerBlocked { producer_id, error }
             }
             _ if is_too_late => return self.finish(Transition::Failed(error)),
@@ -250,7 +276,7 @@ impl Lifecycle {
     fn is_past_retry_timeout(&mut self, now: Instant, attempt: Instant) -> bool {
         let since = *self.rejected_since.get_or_insert(now);
         let max = self.settings.open_retry_timeout;
-        !self.was_open && max.is_some_and(|max| attempt.since(since) > max)
+        !self.was_open && !self.is_waiting() && max.is_some_and(|max| attempt.since(since) > max)
     }
 
     fn schedule_retry(&mut self, ctx: &Context<'_>) {

@@ -62,6 +62,20 @@ pub(crate) fn with_schema_version(entry: &Bytes, version: &Option<Bytes>) -> Opt
     (own != *version).then(|| encode_entry(&metadata, headers.payload))
 }
 
+/// The entry with this first and last sequence id. The messages of a batch keep their own.
+pub(crate) fn with_sequence_ids(entry: &Bytes, [first, last]: [u64; 2]) -> Option<Bytes> {
+    let headers = EntryHeaders::parse(entry).ok()?;
+    let mut metadata = lenient::message_metadata(headers.metadata).ok()?;
+    let uuid = |id| format!("{}-{id}", metadata.producer_name());
+    // A copy of another producer's chunk keeps its uuid.
+    if metadata.uuid == Some(uuid(metadata.sequence_id())) {
+        metadata.uuid = Some(uuid(first));
+    }
+    metadata.sequence_id = Some(first);
+    metadata.highest_sequence_id = metadata.highest_sequence_id.and(Some(last));
+    Some(encode_entry(&metadata, headers.payload))
+}
+
 fn metadata(name: &str, sequence_id: u64, now: Now) -> MessageMetadata {
     MessageMetadata {
         producer_name: Some(name.to_owned()),

@@ -1,14 +1,19 @@
 //! One producer: registration and the ordered queue of unconfirmed sends.
 
+use crate::client::ClusterId;
+use crate::client::cluster_state::ClusterState;
 use crate::client::connection::{CloseReason, Connection};
 use crate::client::context::Context;
 use crate::client::interface::{
-    ClientError, ClientEvent, CreateProducer, EncodedEntry, Origin, OutMessage,
+    ClientError, ClientEvent, CreateProducer, EncodedEntry, Numbering, Origin, OutMessage,
 };
-use crate::client::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition};
-use crate::client::outgoing::{batch_entry, properties, single_entry, with_schema_version};
+use crate::client::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition, Wait};
+use crate::client::outgoing::{
+    batch_entry, properties, single_entry, with_schema_version, with_sequence_ids,
+};
 use crate::client::requests::{Handle, Request};
 use crate::client::settings::ClientSettings;
+use crate::frame::FRAME_PADDING;
 use crate::proto::base_command::Cmd;
 use crate::proto::{
     CommandProducer, CommandProducerSuccess, CommandSend, CommandSendError, CommandSendReceipt,
@@ -19,6 +24,9 @@ use hulse_model::{Now, Position, ProducerId, RequestId};
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::sync::Arc;
+
+/// How far an entry can exceed the maximum message size, and still fit into a frame with its command.
+pub const ENTRY_PADDING: usize = FRAME_PADDING as usize - 1024;
 
 /// A producer for one topic or partition. Each reopen may use a different connection.
 #[derive(Debug)]
@@ -40,8 +48,7 @@ pub struct Producer {
     /// Whether entries may have been encoded with an earlier `schema_version`.
     has_new_schema_version: bool,
     access_mode: ProducerAccessMode,
-    /// The epoch of its exclusive access, which tells the broker whether another has had it since.
-    topic_epoch: Option<u64>,
+    cluster: ClusterState,
     /// The PRODUCER request that waits for exclusive access.
     queued_request: Option<RequestId>,
     /// Whether its close waits for the response to PRODUCER.
@@ -62,14 +69,19 @@ pub struct Producer {
 }
 
 #[derive(Debug)]
-struct InFlightSend {
+pub(crate) struct InFlightSend {
     token: u64,
     sequence_id: u64,
     /// Set for batches only.
     highest_sequence_id: Option<u64>,
     messages: i32,
     is_chunk: bool,
+    pub has_more_chunks: bool,
+    pub numbering: Numbering,
+    /// Whether its ids were checked against those that the cluster has.
+    is_numbered: bool,
     transaction: Option<(u64, u64)>,
+    /// How often it was written to this cluster.
     writes: u8,
     origin: Option<Origin>,
     entry: Bytes,
@@ -77,9 +89,25 @@ struct InFlightSend {
 
 impl InFlightSend {
     /// Its first and last sequence id. Pulsar names either in SEND_ERROR, depending on the error.
-    fn ids(&self) -> [u64; 2] {
+    pub fn ids(&self) -> [u64; 2] {
         let first = self.sequence_id;
         [first, self.highest_sequence_id.unwrap_or(first)]
+    }
+
+    fn set_ids(&mut self, ids: [u64; 2]) {
+        self.is_numbered = true;
+        if ids != self.ids()
+            && let Some(entry) = with_sequence_ids(&self.entry, ids)
+        {
+            let [first, last] = ids;
+            (self.entry, self.sequence_id) = (entry, first);
+            self.highest_sequence_id = self.highest_sequence_id.and(Some(last));
+        }
+    }
+
+    /// Whether a broker that reports it as a duplicate has another message with its id.
+    fn is_surely_new(&self) -> bool {
+        self.numbering == Numbering::Automatic && self.writes == 1 && !self.has_more_chunks
     }
 }
 
@@ -109,7 +137,7 @@ impl Producer {
             has_new_schema_version: false,
             must_close: false,
             access_mode: options.access_mode,
-            topic_epoch: None,
+            cluster: ClusterState::default(),
             queued_request: None,
             is_encrypted: options.is_encrypted,
             may_use_transactions: options.may_use_transactions,
@@ -127,8 +155,20 @@ impl Producer {
         self.lifecycle.stage()
     }
 
+    /// Whether a broker has told it to wait, for exclusive access or for the backlog quota, and has not
+    /// accepted it since.
+    pub fn is_waiting(&self) -> bool {
+        self.lifecycle.is_waiting()
+    }
+
+    /// How far it has raised the ids of [`Numbering::Automatic`] entries in all. If the application raises
+    /// its own count by as much, its entries need not be encoded again.
+    pub fn sequence_id_shift(&self) -> u64 {
+        self.cluster.sequence_ids.shift()
+    }
+
     /// Whether the broker has queued it for exclusive access.
-    pub fn is_queued(&self) -> bool {
+    fn is_queued(&self) -> bool {
         self.queued_request.map(Stage::Opening) == Some(self.stage())
     }
 
@@ -162,6 +202,8 @@ impl Producer {
                     .map(InFlightSend::ids),
             );
         }
+        self.cluster.begun_message.take();
+        self.cluster.sequence_ids.on_abandoned();
         self.in_flight.clear();
         self.written = 0;
         self.queued.clear();
@@ -183,7 +225,7 @@ impl Producer {
         };
         match input {
             LifecycleInput::Close if awaits_access(self) => return self.must_close = true,
-            LifecycleInput::Moved => self.leave_cluster(ctx),
+            LifecycleInput::Moved { from, to } => self.switch_cluster(ctx, from, to),
             _ => {}
         }
         let producer_id = self.id;
@@ -211,9 +253,10 @@ impl Producer {
         }
     }
 
-    /// Exclusive access and transactions stay behind.
-    fn leave_cluster(&mut self, ctx: &mut Context<'_>) {
-        (self.topic_epoch, self.written) = (None, 0);
+    fn switch_cluster(&mut self, ctx: &mut Context<'_>, from: ClusterId, to: ClusterId) {
+        let chunks = self.cluster.switch(from, to, self.lifecycle.was_open());
+        self.start_over(chunks);
+        self.in_flight.iter_mut().for_each(|send| send.writes = 0);
         let text = "The producer has moved to another cluster than that of the transaction";
         self.in_flight.retain(|sent| {
             if sent.transaction.is_some() {
@@ -223,8 +266,26 @@ impl Producer {
         });
     }
 
+    /// Treats all unconfirmed messages as new ones, beginning with these confirmed chunks of the oldest.
+    fn start_over(&mut self, chunks: Vec<InFlightSend>) {
+        for chunk in chunks.into_iter().rev() {
+            self.in_flight.push_front(chunk);
+        }
+        for send in &mut self.in_flight {
+            send.is_numbered = false;
+        }
+        self.written = 0;
+    }
+
     fn send_producer(&mut self, ctx: &mut Context<'_>, request_id: RequestId) {
         self.queued_request = None;
+        let topic_epoch = self.cluster.topic_epochs.current();
+        let is_visitor = self.lifecycle.was_open() && topic_epoch.is_none();
+        let access_mode = match self.access_mode {
+            // The producer that it finds in another cluster may be its successor.
+            ProducerAccessMode::ExclusiveWithFencing if is_visitor => ProducerAccessMode::Exclusive,
+            mode => mode,
+        };
         ctx.send(Cmd::Producer(CommandProducer {
             topic: Some(self.topic.clone()),
             producer_id: Some(self.id),
@@ -235,9 +296,9 @@ impl Producer {
             epoch: Some(self.epoch),
             user_provided_producer_name: Some(self.user_named),
             schema: self.schema.clone(),
-            producer_access_mode: (self.access_mode != ProducerAccessMode::Shared)
-                .then_some(self.access_mode as i32),
-            topic_epoch: self.topic_epoch,
+            producer_access_mode: (access_mode != ProducerAccessMode::Shared)
+                .then_some(access_mode as i32),
+            topic_epoch,
             encrypted: self.is_encrypted.then_some(true),
             txn_enabled: self.may_use_transactions.then_some(true),
         }));
@@ -257,6 +318,7 @@ impl Producer {
         }
         if !success.producer_ready() {
             self.queued_request = Some(request_id);
+            self.lifecycle.wait_for(Wait::ExclusiveAccess);
             let request = Request::Open(Handle::Producer(producer_id));
             connection.keep_request(request_id, request);
             return self.close_if_asked(ctx, connection);
@@ -272,11 +334,19 @@ impl Producer {
             && version != self.schema_version;
         self.schema_version = version;
         if self.access_mode != ProducerAccessMode::Shared {
-            self.topic_epoch = success.topic_epoch.or(self.topic_epoch);
+            self.cluster.topic_epochs.on_granted(success.topic_epoch);
         }
+        self.max_message_size = connection.max_message_size();
+        self.is_on_hulse = connection.is_hulse();
+        let last_stored = u64::try_from(success.last_sequence_id()).ok();
         let was_open = self.lifecycle.was_open();
         self.lifecycle.set_open();
         if was_open {
+            let oldest = self.in_flight.front().map(|send| send.sequence_id);
+            if self.cluster.sequence_ids.on_reopened(last_stored, oldest) {
+                let chunks = self.cluster.begun_message.take_sends();
+                self.start_over(chunks);
+            }
             self.written = 0;
             self.write(ctx);
             ctx.emit(ClientEvent::ProducerReopened { producer_id });
@@ -284,15 +354,14 @@ impl Producer {
             let name = success.producer_name().to_owned();
             let last_sequence_id = success.last_sequence_id();
             self.name = Some(name.clone());
-            self.next_sequence_id = u64::try_from(last_sequence_id).map_or(0, |last| last + 1);
+            self.cluster.sequence_ids.on_created(last_stored);
+            self.next_sequence_id = last_stored.map_or(0, |last| last + 1);
             ctx.emit(ClientEvent::ProducerCreated {
                 producer_id,
                 name,
                 last_sequence_id,
             });
         }
-        self.max_message_size = connection.max_message_size();
-        self.is_on_hulse = connection.is_hulse();
         self.send_queued(ctx);
     }
 
@@ -348,6 +417,9 @@ impl Producer {
             highest_sequence_id: entry.highest_sequence_id,
             messages: entry.messages.cast_signed(),
             is_chunk: entry.is_chunk,
+            has_more_chunks: entry.has_more_chunks,
+            numbering: entry.numbering,
+            is_numbered: false,
             transaction: entry.transaction,
             writes: 0,
             origin,
@@ -368,7 +440,18 @@ impl Producer {
             && let Some(next) = self.in_flight.get_mut(self.written)
             && (next.transaction.is_some() || !follows_transaction)
         {
+            // It was encoded for a broker with a higher limit. This one would close the connection.
+            let (size, max) = (next.entry.len(), self.max_message_size as usize);
+            if size > max + ENTRY_PADDING && next.numbering != Numbering::Unchanged {
+                ctx.fail_send(self.id, next.token, too_large(size, max));
+                self.in_flight.remove(self.written);
+                continue;
+            }
             follows_transaction = next.transaction.is_some();
+            if !next.is_numbered {
+                let ids = self.cluster.sequence_ids.assign(next);
+                next.set_ids(ids);
+            }
             if self.has_new_schema_version
                 && next.origin.is_none()
                 && let Some(entry) = with_schema_version(&next.entry, &self.schema_version)
@@ -380,10 +463,41 @@ impl Producer {
         }
     }
 
-    fn remove_oldest(&mut self, ctx: &mut Context<'_>) {
-        self.in_flight.pop_front();
+    fn remove_oldest(&mut self, ctx: &mut Context<'_>) -> Option<InFlightSend> {
+        let oldest = self.in_flight.pop_front();
         self.written = self.written.saturating_sub(1);
         self.write(ctx);
+        oldest
+    }
+
+    /// Also fails the confirmed chunks of its message.
+    fn fail_oldest(&mut self, ctx: &mut Context<'_>, error: &ClientError) {
+        let chunks = self.cluster.begun_message.take_sends();
+        for send in chunks.into_iter().chain(self.remove_oldest(ctx)) {
+            ctx.fail_send(self.id, send.token, error.clone());
+        }
+    }
+
+    fn confirm_oldest(&mut self, ctx: &mut Context<'_>, position: Position) {
+        let Some(oldest) = self.remove_oldest(ctx) else {
+            return;
+        };
+        if oldest.has_more_chunks {
+            return self.cluster.begun_message.add(oldest, position);
+        }
+        let producer_id = self.id;
+        let mut confirm = |send: InFlightSend, position| {
+            ctx.emit(ClientEvent::Sent {
+                producer_id,
+                token: send.token,
+                sequence_id: send.sequence_id,
+                position,
+            });
+        };
+        for (chunk, position) in self.cluster.begun_message.take() {
+            confirm(chunk, position);
+        }
+        confirm(oldest, position);
     }
 
     fn send_queued(&mut self, ctx: &mut Context<'_>) {
@@ -394,9 +508,7 @@ impl Producer {
         while let Some(sent) = self.take_queued(ctx.now()) {
             let size = sent.entry.len();
             if size > max {
-                let text =
-                    format!("The message size of {size} bytes exceeds the broker's limit of {max}");
-                ctx.fail_send(self.id, sent.token, ClientError::local(text));
+                ctx.fail_send(self.id, sent.token, too_large(size, max));
                 continue;
             }
             self.in_flight.push_back(sent);
@@ -431,6 +543,9 @@ impl Producer {
             highest_sequence_id,
             messages: count as i32,
             is_chunk: false,
+            has_more_chunks: false,
+            numbering: Numbering::Unchanged,
+            is_numbered: false,
             transaction: None,
             writes: 0,
             origin: None,
@@ -443,6 +558,7 @@ impl Producer {
     pub fn handle_receipt(
         &mut self,
         ctx: &mut Context<'_>,
+        connection: &mut Connection,
         receipt: &CommandSendReceipt,
     ) -> Result<(), CloseReason> {
         if self.take_abandoned(receipt.sequence_id()) {
@@ -451,7 +567,7 @@ impl Producer {
         let Some(head) = self.awaited_send() else {
             return Ok(());
         };
-        let (producer_id, token, sequence_id) = (self.id, head.token, head.sequence_id);
+        let (producer_id, sequence_id) = (self.id, head.sequence_id);
         let must_be_duplicate = head.transaction.is_some() && head.writes > 1;
         let got = receipt.sequence_id();
         let named = Position::from_wire(got, receipt.highest_sequence_id());
@@ -464,22 +580,27 @@ impl Producer {
         match order {
             Ordering::Less => {}
             Ordering::Equal => {
-                self.remove_oldest(ctx);
                 let id = receipt.message_id.as_ref();
                 let position = id.map_or(Position::EARLIEST, |id| {
                     Position::from_wire(id.ledger_id(), id.entry_id())
                 });
-                if must_be_duplicate && position.entry >= 0 {
+                let is_duplicate = position.entry < 0;
+                if must_be_duplicate && !is_duplicate {
                     let text = "The message was sent again, so its transaction may have it twice";
-                    ctx.fail_send(producer_id, token, ClientError::local(text));
-                    return Ok(());
+                    self.fail_oldest(ctx, &ClientError::local(text));
+                } else if is_duplicate
+                    && head.is_surely_new()
+                    && !self.topic.starts_with("non-persistent://")
+                {
+                    let text = "The broker has dropped the message, because another producer of this name has used its sequence id";
+                    self.fail_oldest(ctx, &ClientError::local(text));
+                    // The next open tells which ids are free.
+                    if self.lifecycle.is_open() {
+                        self.lifecycle.reopen(ctx, connection);
+                    }
+                } else {
+                    self.confirm_oldest(ctx, position);
                 }
-                ctx.emit(ClientEvent::Sent {
-                    producer_id,
-                    token,
-                    sequence_id,
-                    position,
-                });
             }
             Ordering::Greater => {
                 return Err(CloseReason(format!(
@@ -506,7 +627,6 @@ impl Producer {
         if !head.ids().contains(&response.sequence_id()) {
             return;
         }
-        let token = head.token;
         let error =
             ClientError::from_broker(response.error.unwrap_or_default(), response.message());
         match error.code {
@@ -520,8 +640,7 @@ impl Producer {
             _ if self.lifecycle.is_open() => return self.lifecycle.reopen(ctx, connection),
             _ => {}
         }
-        self.remove_oldest(ctx);
-        ctx.fail_send(self.id, token, error);
+        self.fail_oldest(ctx, &error);
     }
 
     /// Whether a response is for an abandoned send. The application may have reused its id.
@@ -539,7 +658,10 @@ impl Producer {
     }
 
     fn fail_sends(&mut self, ctx: &mut Context<'_>, error: &ClientError) {
-        let sent = self.in_flight.drain(..).map(|sent| sent.token);
+        let chunks = self.cluster.begun_message.take_sends().into_iter();
+        let sent = chunks
+            .chain(self.in_flight.drain(..))
+            .map(|sent| sent.token);
         let queued = self.queued.drain(..).map(|queued| queued.token);
         for token in sent.chain(queued) {
             ctx.fail_send(self.id, token, error.clone());
@@ -550,6 +672,12 @@ impl Producer {
 pub(crate) fn reject_entry(ctx: &mut Context<'_>, producer_id: ProducerId, token: u64, max: usize) {
     let text = format!("Producer {producer_id} is not open, or has {max} pending sends");
     ctx.fail_send(producer_id, token, ClientError::local(text));
+}
+
+fn too_large(size: usize, max: usize) -> ClientError {
+    ClientError::local(format!(
+        "The message size of {size} bytes exceeds the broker's limit of {max}"
+    ))
 }
 
 fn is_continuation_chunk(messages: &[OutMessage]) -> bool {

@@ -249,7 +249,7 @@ impl Client {
             }
             Cmd::SendReceipt(receipt) => {
                 if let Some(producer) = self.producers.get_mut(&receipt.producer_id()) {
-                    producer.handle_receipt(ctx, &receipt)?;
+                    producer.handle_receipt(ctx, &mut self.connection, &receipt)?;
                 }
             }
             Cmd::SendError(error) => {

@@ -87,10 +87,14 @@ impl Pool {
                 None => {}
                 // Apache Pulsar never answers an open that it has turned away.
                 Some(Stage::Scheduled(_) | Stage::LookingUp | Stage::Opening(_)) => {
+                    let moved = LifecycleInput::Moved {
+                        from: self.cluster_of_connection(from),
+                        to: cluster,
+                    };
                     let to = self.service_of(cluster);
                     self.relocate(handle, from, to);
                     if let Some(member) = self.members.get_mut(&to) {
-                        member.advance(now, handle, LifecycleInput::Moved);
+                        member.advance(now, handle, moved);
                     }
                 }
                 Some(_) => drop(self.migrations.insert(handle, cluster)),
