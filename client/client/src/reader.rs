@@ -109,7 +109,8 @@ impl<S> Reader<S> {
         self.0.receive().await
     }
 
-    /// Returns the next message, or `None` if all that are stored have been read. Cancel safe.
+    /// Returns the next message, or `None` if all that are stored have been read, also on partitions that
+    /// were just added. Cancel safe.
     pub async fn receive_available(&self) -> Result<Option<Message<S>>> {
         let prefetched = lock(&self.0.subscription().unpacker).take();
         match prefetched {
@@ -123,7 +124,7 @@ impl<S> Reader<S> {
         self.0.has_reached_end_of_topic()
     }
 
-    /// Continues at another position; see [`Consumer::seek`]. Only a seek to a time waits for the broker.
+    /// Continues at another position; see [`Consumer::seek`]. Only a seek to a time or to the end waits for the broker.
     pub async fn seek(&self, position: Position) -> Result<()> {
         self.0.seek(position).await
     }

@@ -66,7 +66,7 @@ pub mod delivery {}
 /// `to_bytes`, so a reader or a seek that resumes there misses none. From the end, and on Apache
 /// Pulsar from a time or a producer's id, a message that began earlier is skipped with a warning.
 ///
-/// When a message stalls, a Shared or Key_Shared consumer asks for its chunks again, after a wait
+/// A message stalls while no chunk comes although the connection has room. A Shared or Key_Shared consumer then asks for its chunks again, after a wait
 /// that doubles up to 10 min. The first wait is 1 s, or 3 s for a Shared subscription on Apache
 /// Pulsar, where it falls to 0.2 s while the requests prove necessary. The chunks of a message that
 /// cannot be completed, because its producer died or a seek passed its start, are acknowledged
@@ -137,8 +137,8 @@ pub mod memory {}
 /// | `Memory::limit(bytes)` | As given | Resident memory on Linux; elsewhere only what the consumer holds |
 /// | `Memory::custom(function)` | The application's | The application's |
 ///
-/// The consumer creates its subscription on every partition, so that none loses messages, and then
-/// starts with no partition. It samples the memory ten times a second. A seek or an unsubscribe
+/// The consumer creates its subscription on every partition, also after each reconnect, so that none loses
+/// messages. It starts with no partition, and samples the memory ten times a second. A seek or an unsubscribe
 /// also reaches the partitions that it has not taken. With the default settings:
 ///
 /// | Memory in use | Response |
@@ -183,7 +183,8 @@ pub mod memory {}
 ///
 /// | Metric | Meaning |
 /// | --- | --- |
-/// | `pulsar_client_pressure` | Unmet partitions divided by active ones: the number of additional pods like this one |
+/// | `pulsar_client_pods_needed` | The number of pods like this one that serve every partition: a power of two |
+/// | `pulsar_client_pressure` | Unmet partitions divided by active ones: the memory that is lacking, in pods like this one |
 /// | `pulsar_client_partitions`, `_partitions_active`, `_partitions_unmet` | All partitions, those subscribed, and those that the pod should serve but cannot |
 /// | `pulsar_client_coverage_state{state}` | 1 for one of `growing`, `full`, `paused`, `saturated`, `shedding` and `at_floor` |
 /// | `pulsar_client_shed_total` | Partitions shed |
@@ -192,7 +193,7 @@ pub mod memory {}
 ///
 /// Pressure rises when partitions have been out of reach for two cooldowns, or at once when the pod
 /// is also above the high-water mark and cannot shed. It falls after two cooldowns. A pod that is
-/// still adding partitions, or serves all that it should, reports none.
+/// still adding partitions, serves all that it should, or is paused with memory to spare reports none.
 ///
 /// Pods with different values of `pod_index` prefer different partitions without talking to each
 /// other. The default is the ordinal in a StatefulSet pod's host name. Elsewhere it is random, so
@@ -202,6 +203,6 @@ pub mod memory {}
 ///
 /// | `pod_count` | A pod should serve | Pods needed |
 /// | --- | --- | --- |
-/// | Not set | Every partition | `1 + max(pulsar_client_pressure)`. The preferred ranges are evenly spaced for 1, 2, 4, 8, … pods; with other counts, some partitions may be served only in turns. |
+/// | Not set | Every partition | `max(pulsar_client_pods_needed)`. The preferred ranges are evenly spaced only for 1, 2, 4, 8, … pods; with other counts, some partitions may be served only in turns. |
 /// | A function that returns the current replica count; it needs an ordinal | An equal share | `count(pulsar_client_pressure) + sum(pulsar_client_pressure)`. Pressure falls to 0 when every share is served, so this only scales out. |
 pub mod staging {}

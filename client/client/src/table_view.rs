@@ -1,5 +1,6 @@
 //! Table views.
 
+use crate::client::BACKOFF_MAX;
 use crate::driver::Reply;
 use crate::schema::{Raw, Schema};
 use crate::util::call_hook;
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::time::{Instant, sleep_until};
 
 /// The refreshes in the queue of a view, also those whose caller has stopped waiting.
 const REFRESHES_MAX: usize = 16;
@@ -84,7 +86,7 @@ impl<S: Schema> TableViewBuilder<S> {
     {
         let reader = self.1.open().await?;
         let (sender, table) = watch::channel(Ok(HashMap::new()));
-        let (requests, receiver) = mpsc::unbounded_channel();
+        let (requests, mut receiver) = mpsc::unbounded_channel();
         let reconnects = self.0.driver().reconnects();
         self.0.spawn(async move {
             let follower = Follower {
@@ -92,8 +94,9 @@ impl<S: Schema> TableViewBuilder<S> {
                 table: &sender,
                 listeners: Vec::new(),
                 switches: BTreeMap::new(),
+                retry_at: None,
             };
-            let run = follower.run(receiver, reconnects);
+            let run = follower.run(&mut receiver, reconnects);
             tokio::select! {
                 () = sender.closed() => {}
                 error = run => sender.send_modify(|table| *table = Err(error)),
@@ -122,7 +125,7 @@ impl<S: Schema<Value: Clone>> TableView<S> {
         self.read(|table| table.iter().map(copy).collect())
     }
 
-    /// Waits until the view includes all messages that are stored now. Cancel safe.
+    /// Waits until the view includes all messages that are stored now, also on partitions that were just added. Cancel safe.
     pub async fn refresh(&self) -> Result<()> {
         let (reply, result) = Reply::new();
         if let Ok(permit) = self.refreshes.clone().acquire_owned().await {
@@ -157,7 +160,13 @@ impl<S: Schema<Value: Clone>> TableView<S> {
     }
 
     fn read<T>(&self, read: impl FnOnce(&Table<S>) -> Result<T>) -> Result<T> {
-        read(self.table.borrow().as_ref().map_err(Error::clone)?)
+        let table = self.table.borrow();
+        let table = table.as_ref().map_err(Error::clone)?;
+        // The task is dropped with its runtime, and leaves no error.
+        if self.requests.is_closed() {
+            return Err(Error::closed("client"));
+        }
+        read(table)
     }
 
     fn end_error(&self) -> Error {
@@ -173,12 +182,14 @@ struct Follower<'a, S: Schema> {
     listeners: Vec<Listener<S>>,
     /// Those whose outdated keys are removed.
     switches: BTreeMap<ConsumerId, u64>,
+    /// When to try again to catch up after a switch.
+    retry_at: Option<Instant>,
 }
 
 impl<S: Schema<Value: Clone>> Follower<'_, S> {
     async fn run(
         mut self,
-        mut requests: mpsc::UnboundedReceiver<Request<S>>,
+        requests: &mut mpsc::UnboundedReceiver<Request<S>>,
         mut reconnects: watch::Receiver<()>,
     ) -> Error {
         loop {
@@ -186,6 +197,7 @@ impl<S: Schema<Value: Clone>> Follower<'_, S> {
                 biased;
                 Some(request) = requests.recv() => self.serve(request).await,
                 Ok(()) = reconnects.changed() => self.follow_switches().await,
+                () = wait_until(self.retry_at) => self.follow_switches().await,
                 message = self.reader.receive() => message.map(|it| self.apply(&it)),
             };
             if let Err(error) = result {
@@ -213,10 +225,15 @@ impl<S: Schema<Value: Clone>> Follower<'_, S> {
     }
 
     async fn follow_switches(&mut self) -> Result<()> {
-        match self.switches == self.reader.switches() {
-            true => Ok(()),
-            false => unless_repeated(self.refresh().await),
+        self.retry_at = None;
+        if self.switches == self.reader.switches() {
+            return Ok(());
         }
+        let result = self.refresh().await;
+        if result.is_err() {
+            self.retry_at = Some(Instant::now() + BACKOFF_MAX);
+        }
+        unless_repeated(result)
     }
 
     /// Afterwards, a key that is still from before a switch of clusters is not in the topic.
@@ -265,6 +282,13 @@ impl<S: Schema<Value: Clone>> Follower<'_, S> {
                 call_hook(|| listener(key, value.clone()));
             }
         }
+    }
+}
+
+async fn wait_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 

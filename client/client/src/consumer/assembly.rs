@@ -22,6 +22,15 @@ pub(super) struct Assembly {
     /// The lowest among the chunks. Asking for an incomplete message raises only that of some.
     redelivery_count: u32,
     content: Content,
+    /// By index.
+    originals: BTreeMap<i32, Original>,
+    originals_charge: Charge,
+}
+
+/// An entry as it has arrived. It is kept at a message's last attempt, in case that is unreadable.
+pub(crate) struct Original {
+    pub metadata: Arc<MessageMetadata>,
+    pub payload: Bytes,
 }
 
 enum Content {
@@ -46,6 +55,8 @@ pub(super) struct Assembled {
     pub payload: Option<Result<Bytes>>,
     /// In the order of the chunks.
     pub positions: Vec<Position>,
+    /// Those of all chunks, or none.
+    pub originals: Vec<Original>,
     pub redelivery_count: u32,
 }
 
@@ -63,6 +74,8 @@ impl Assembly {
             positions: BTreeMap::new(),
             first: Position::LATEST,
             redelivery_count: u32::MAX,
+            originals: BTreeMap::new(),
+            originals_charge: budget.charge(Use::Unpacked, 0),
             content: Content::Kept(Payload {
                 bytes: Vec::new(),
                 next: 0,
@@ -112,6 +125,15 @@ impl Assembly {
         None
     }
 
+    pub fn keep_original(&mut self, index: i32, original: Original) {
+        let bytes = self.originals_charge.bytes() + original.payload.len() as u64;
+        let is_wanted = !matches!(self.content, Content::Evicted) && bytes <= 2 * MESSAGE_BYTES_MAX;
+        if is_wanted && !self.originals.contains_key(&index) {
+            self.originals.insert(index, original);
+            self.originals_charge.set(bytes);
+        }
+    }
+
     pub fn is_complete(&self) -> bool {
         self.positions.len() == self.count as usize
     }
@@ -135,10 +157,11 @@ impl Assembly {
 
     /// The memory that its payload holds and has reserved.
     pub fn bytes(&self) -> u64 {
-        match &self.content {
+        let payload = match &self.content {
             Content::Kept(payload) => payload.held.bytes() + payload.reserved.bytes(),
             Content::Evicted | Content::Unreadable(_) => 0,
-        }
+        };
+        payload + self.originals_charge.bytes()
     }
 
     /// Expects no further chunk.
@@ -155,11 +178,17 @@ impl Assembly {
     /// Drops the payload, and keeps the positions.
     pub fn evict(&mut self) {
         self.content = Content::Evicted;
+        self.originals.clear();
+        self.originals_charge.set(0);
     }
 
-    pub fn finish(self) -> Assembled {
+    pub fn finish(mut self) -> Assembled {
+        if self.originals.len() < self.positions.len() {
+            self.originals.clear();
+        }
         Assembled {
             positions: self.positions(),
+            originals: self.originals.into_values().collect(),
             redelivery_count: self.redelivery_count,
             payload: match self.content {
                 Content::Kept(payload) => Some(Ok(payload.bytes.into())),

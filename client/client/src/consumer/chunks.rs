@@ -8,13 +8,13 @@
 //! | A chunk was never stored, or is gone | The others are acknowledged when they expire |
 
 use super::acks::whole_entry;
-use super::assembly::{Assembled, Assembly, MESSAGE_BYTES_MAX, declared_size};
+use super::assembly::{Assembled, Assembly, MESSAGE_BYTES_MAX, Original, declared_size};
 use super::{Nack, Partition, Queue};
 use crate::{Error, ErrorKind, Result, SubscriptionType};
 use bytes::Bytes;
 use hulse_model::{ConsumerId, Position};
 use hulse_pulsar_wire::proto::MessageMetadata;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -35,7 +35,8 @@ const REMEMBERED_MAX: usize = 1000;
 /// Nothing is evicted below this total, however small the budget.
 const EVICTION_BYTES_MIN: u64 = 16 * 1024 * 1024;
 
-/// A message has stalled if the broker could have sent a chunk for this long.
+/// A message has stalled if the broker could have sent a chunk for this long. It cannot while other
+/// partitions fill the connection.
 const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// The bounds of that time for a Shared subscription on Apache Pulsar. It stalls often when windows
@@ -161,7 +162,12 @@ impl Chunks {
     }
 
     /// Returns the message that a chunk completes.
-    pub fn add(&mut self, chunk: &Chunk<'_>, payload: Result<Bytes>) -> Option<Assembled> {
+    pub fn add(
+        &mut self,
+        chunk: &Chunk<'_>,
+        payload: Result<Bytes>,
+        original: Option<Original>,
+    ) -> Option<Assembled> {
         let Chunk {
             partition,
             position,
@@ -173,6 +179,7 @@ impl Chunks {
             let error = Error::new(ErrorKind::Corrupt, format!("invalid chunk index {index}"));
             return Some(Assembled {
                 payload: Some(Err(error)),
+                originals: original.into_iter().collect(),
                 positions: vec![position],
                 redelivery_count: chunk.redelivery_count,
             });
@@ -191,14 +198,18 @@ impl Chunks {
         // An ordered subscription has passed the first chunk.
         if index > 0 && assembly.first() == Position::LATEST && !partition.options.is_shared() {
             assembly.evict();
-            if !chunk.is_skipped {
-                let (uuid, topic) = (metadata.uuid(), &partition.name);
-                tracing::warn!("the start of the chunked message {uuid:?} of {topic} was passed");
-            }
+        }
+        if let Some(original) = original {
+            assembly.keep_original(index, original);
         }
         (assembly.add((index, position), chunk.redelivery_count, payload)).map(ack);
         (message.idle, message.other_entries) = (Duration::ZERO, 0);
         let is_last = index + 1 == metadata.num_chunks_from_msg();
+        let lacks_start = !message.assembly.has_first_chunk() && !partition.options.is_shared();
+        if is_last && lacks_start && !chunk.is_skipped {
+            let (uuid, topic) = (metadata.uuid(), &partition.name);
+            tracing::warn!("the start of the chunked message {uuid:?} of {topic} was passed");
+        }
         let assembled = match message.assembly.is_complete() {
             _ if chunk.is_skipped && is_last => {
                 message.assembly.positions().into_iter().for_each(ack);
@@ -332,16 +343,22 @@ impl Chunks {
         partition.is_assembling.store(is_assembling, Relaxed);
     }
 
-    /// Handles the messages that have stalled, `elapsed` after the last call. Returns whether any
-    /// is still incomplete.
-    pub fn maintain(&mut self, elapsed: Duration) -> bool {
+    /// The partitions that have an incomplete message.
+    pub fn partitions(&self) -> BTreeSet<ConsumerId> {
+        self.incomplete.iter().map(|it| it.partition.id).collect()
+    }
+
+    /// Handles the messages that have stalled, `elapsed` after the last call. The next chunks of the `congested`
+    /// partitions may be waiting for the link. Returns whether any message is still incomplete.
+    pub fn maintain(&mut self, elapsed: Duration, congested: &BTreeSet<ConsumerId>) -> bool {
         let mut stalled = Vec::new();
         for mut message in std::mem::take(&mut self.incomplete) {
             let (partition, was_progressing) =
                 (message.partition.clone(), message.is_progressing());
             let is_drained = partition.queued_bytes() == 0
                 && !partition.is_waiting.load(Relaxed)
-                && !partition.is_paused();
+                && !partition.is_paused()
+                && !congested.contains(&partition.id);
             let prefetch = u64::from(partition.options.prefetch_messages);
             if is_drained || message.other_entries > 2 * prefetch {
                 message.idle += elapsed;

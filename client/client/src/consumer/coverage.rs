@@ -16,6 +16,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 /// How long a partition waits for the application to answer its messages before it is closed.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The pause before the subscription is tried again on the partitions that may still lack it.
+const SUBSCRIBE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// Never returns if the consumer has staging.
 pub(super) async fn run(subscription: &Subscription) {
     let (Some(staging), Some(planner)) = (&subscription.options.staging, &subscription.planner)
@@ -29,7 +32,11 @@ pub(super) async fn run(subscription: &Subscription) {
         share: staging.memory().share(),
         origin: Instant::now(),
     };
-    tokio::join!(runner.plan(), runner.observe_lag());
+    tokio::join!(
+        runner.plan(),
+        runner.observe_lag(),
+        runner.keep_subscriptions()
+    );
 }
 
 struct Runner<'a> {
@@ -144,6 +151,32 @@ impl Runner<'_> {
             tracing::warn!("messages of {} may be redelivered: {error}", partition.name);
         }
         lock(self.planner).released(self.origin.elapsed(), id);
+    }
+
+    /// Creates the subscription on every partition again after each reconnect. The broker may be that of another
+    /// cluster, or have a new topic of the same name, and keeps no message for a subscription that it lacks.
+    async fn keep_subscriptions(&self) {
+        let subscription = self.subscription;
+        let mut reconnects = subscription.client.driver().reconnects();
+        let mut doubtful = Vec::new();
+        loop {
+            tokio::select! {
+                Ok(()) = reconnects.changed() => doubtful = subscription.partitions(),
+                () = sleep(SUBSCRIBE_RETRY_DELAY), if !doubtful.is_empty() => {}
+                else => return,
+            }
+            doubtful.retain(|partition| lock(&subscription.partitions).contains_key(&partition.id));
+            let create = |partition| async move {
+                let created = subscription
+                    .create_subscription(&partition, Position::Earliest)
+                    .await;
+                created
+                    .is_err_and(|error| error.is_retryable())
+                    .then_some(partition)
+            };
+            let failed = join_all(std::mem::take(&mut doubtful).into_iter().map(create)).await;
+            doubtful.extend(failed.into_iter().flatten());
+        }
     }
 
     async fn observe_lag(&self) {

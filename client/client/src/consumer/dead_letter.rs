@@ -1,13 +1,15 @@
 //! Dead-letter and retry topics. The properties are those of the Java client.
 
+use super::assembly::Original;
 use super::budget::{Charge, Use};
-use super::{Envelope, Options, Queue};
+use super::unpack::take_single;
+use super::{Delivery, Envelope, Options, Queue};
 use crate::client::parse_topic;
 use crate::producer::Draft;
 use crate::util::{lock, set_property, unix_millis};
 use crate::{Client, Error, ErrorKind, KeyReader, Producer, Receipt, Result};
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::client::ClusterId;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
@@ -54,7 +56,8 @@ const RETRIES: &str = "RECONSUMETIMES";
 ///   another message of the batch is acknowledged after the redelivery.
 /// - A message whose last attempt times out moves when it next reaches that consumer, so each other
 ///   consumer may try it once more.
-/// - A message that cannot be decrypted or decompressed is redelivered, never moved.
+/// - A message that cannot be decrypted or decompressed moves only with
+///   [`OnUnreadable::DeadLetter`](crate::OnUnreadable::DeadLetter).
 #[derive(Clone)]
 #[must_use]
 pub struct DeadLetter {
@@ -147,10 +150,12 @@ pub(crate) struct Mailbox {
 }
 
 pub(crate) enum Letter {
-    Message(
-        Envelope,
-        #[expect(dead_code, reason = "held for its drop")] Charge,
-    ),
+    Message {
+        message: Envelope,
+        /// The entries to copy, if the message is unreadable.
+        originals: Vec<Original>,
+        _charge: Charge,
+    },
     /// Dropped after the messages before it.
     Flush(#[expect(dead_code, reason = "held for its drop")] oneshot::Sender<()>),
 }
@@ -164,13 +169,34 @@ impl Mailbox {
     /// Does nothing if the message has been answered.
     pub(super) fn send(&self, message: &Envelope) {
         if let Some(message) = message.detach() {
-            // The producer makes a copy.
-            let bytes = 2 * (message.payload.len() + message.metadata().encoded_len());
-            let charge =
-                (self.queue.budget).charge(Use::DeadLetters, (bytes + LETTER_OVERHEAD) as u64);
-            // The receiver is gone only once the consumer is closed.
-            let _ = self.letters.send(Letter::Message(message, charge));
+            self.post(message, Vec::new());
         }
+    }
+
+    /// Moves the entries of a message as they have arrived.
+    pub(super) fn send_unreadable(&self, delivery: &Arc<Delivery>, originals: Vec<Original>) {
+        let metadata = SingleMessageMetadata::default();
+        self.post(
+            Envelope::new(delivery.clone(), None, metadata, Bytes::new()),
+            originals,
+        );
+    }
+
+    fn post(&self, message: Envelope, originals: Vec<Original>) {
+        let entries = originals
+            .iter()
+            .map(|entry| entry.payload.len() + entry.metadata.encoded_len());
+        let size =
+            message.payload.len() + message.metadata().encoded_len() + entries.sum::<usize>();
+        // The producer makes a copy.
+        let bytes = (2 * size + LETTER_OVERHEAD) as u64;
+        let letter = Letter::Message {
+            message,
+            originals,
+            _charge: self.queue.budget.charge(Use::DeadLetters, bytes),
+        };
+        // The receiver is gone only once the consumer is closed.
+        let _ = self.letters.send(letter);
     }
 
     /// Waits until each dead letter so far has been stored and acknowledged, or has failed.
@@ -192,8 +218,15 @@ pub(super) struct DeadLetters {
     failure: std::sync::Mutex<Option<Error>>,
 }
 
-/// The destination, the source topic, and its cluster and schema version.
-type ProducerKey = (String, String, Option<(ClusterId, Bytes)>);
+#[derive(PartialEq, Eq, Hash)]
+struct ProducerKey {
+    destination: String,
+    source: String,
+    /// The schema version, with the cluster that has numbered it.
+    schema: Option<(ClusterId, Bytes)>,
+    /// Whether its payloads are encrypted already.
+    is_encrypted: bool,
+}
 
 impl DeadLetters {
     pub fn new(client: &Client, options: &Options) -> Result<Option<DeadLetters>> {
@@ -248,9 +281,12 @@ impl DeadLetters {
     pub async fn run(&self, queue: &Queue, letters: &mut UnboundedReceiver<Letter>) {
         let mut group = Vec::new();
         while letters.recv_many(&mut group, GROUP_MAX).await > 0 {
-            let mut receipts: Vec<(&Envelope, Result<Receipt>)> = Vec::new();
+            let mut receipts: Vec<(&Envelope, Result<Vec<Receipt>>)> = Vec::new();
             for letter in &group {
-                let Letter::Message(message, _) = letter else {
+                let Letter::Message {
+                    message, originals, ..
+                } = letter
+                else {
                     continue;
                 };
                 // It comes again, and its schema version may be that of another cluster.
@@ -260,12 +296,12 @@ impl DeadLetters {
                 let receipt = match receipts.last() {
                     // Each attempt could take the whole operation timeout.
                     Some((_, Err(error))) if error.is_retryable() => Err(error.clone()),
-                    _ => self.publish(message, self.draft(message), None).await,
+                    _ => self.publish_dead_letter(message, originals).await,
                 };
                 receipts.push((message, receipt));
             }
             for (message, receipt) in receipts {
-                let stored = async { receipt?.await }.await;
+                let stored = async { try_join_all(receipt?).await }.await;
                 queue.counters.dead_letters.add(stored.is_ok().into());
                 if let Err(error) = stored.and_then(|_| message.ack()) {
                     let (id, topic) = (message.id(), &message.delivery.partition.name);
@@ -278,6 +314,26 @@ impl DeadLetters {
             group.clear();
             queue.changed.notify_waiters();
         }
+    }
+
+    async fn publish_dead_letter(
+        &self,
+        message: &Envelope,
+        originals: &[Original],
+    ) -> Result<Vec<Receipt>> {
+        if originals.is_empty() {
+            return Ok(vec![
+                self.publish(message, self.draft(message), None).await?,
+            ]);
+        }
+        let mut receipts = Vec::new();
+        for original in originals {
+            let mut entry = original.metadata.clone();
+            let metadata = take_single(&mut entry);
+            let draft = self.copy(message, metadata, Some(&entry), original.payload.clone());
+            receipts.push(self.publish(message, draft, None).await?);
+        }
+        Ok(receipts)
     }
 
     /// Fails if a dead letter could not be moved since the last call.
@@ -313,10 +369,24 @@ impl DeadLetters {
     }
 
     fn draft(&self, message: &Envelope) -> Draft {
-        let mut metadata = SingleMessageMetadata {
-            sequence_id: None,
-            ..message.metadata().clone()
-        };
+        let entry = message.delivery.opaque_metadata();
+        self.copy(
+            message,
+            message.metadata().clone(),
+            entry,
+            message.payload.clone(),
+        )
+    }
+
+    /// With `entry`, the payload is that of a whole entry, which this metadata describes.
+    fn copy(
+        &self,
+        message: &Envelope,
+        mut metadata: SingleMessageMetadata,
+        entry: Option<&MessageMetadata>,
+        payload: Bytes,
+    ) -> Draft {
+        metadata.sequence_id = None;
         let source = &message.delivery.partition.name;
         let is_retry = self.retry_topic() == Some(source.base());
         for (key, value) in [
@@ -326,32 +396,29 @@ impl DeadLetters {
             // The value of Java's `SYSTEM_PROPERTY_ORIGIN_MESSAGE_ID`, which applications read.
             ("ORIGIN_MESSAGE_IDY_TIME", message.id().to_string()),
         ] {
-            if !is_retry || message.property(key).is_none() {
+            let has_key = metadata.properties.iter().any(|pair| pair.key() == key);
+            if !is_retry || !has_key {
                 set_property(&mut metadata.properties, key.to_owned(), value);
             }
         }
-        let entry = message
-            .delivery
-            .opaque_metadata()
-            .map(|it| MessageMetadata {
-                highest_sequence_id: None,
-                replicated_from: None,
-                ..it.clone()
-            });
         // A copy must not reach a cluster that the message was kept from.
         let clusters = &message.delivery.metadata.replicate_to;
         let is_limited =
             !clusters.is_empty() && message.delivery.metadata.replicated_from.is_none();
-        let entry = entry.or_else(|| {
-            is_limited.then(|| MessageMetadata {
-                replicate_to: clusters.clone(),
-                ..MessageMetadata::default()
-            })
+        let entry = (entry.is_some() || is_limited).then(|| MessageMetadata {
+            highest_sequence_id: None,
+            replicated_from: None,
+            replicate_to: if is_limited {
+                clusters.clone()
+            } else {
+                Vec::new()
+            },
+            ..entry.cloned().unwrap_or_default()
         });
         Draft {
             metadata,
             entry: entry.map(Box::new),
-            ..Draft::new(message.payload.clone())
+            ..Draft::new(payload)
         }
     }
 
@@ -371,26 +438,33 @@ impl DeadLetters {
         };
         let topic = topic.map_or_else(default, str::to_owned);
         let version = message.delivery.metadata.schema_version.clone();
-        let key = (
-            topic,
-            source.to_owned(),
-            version
-                .filter(|it| !it.is_empty())
-                .map(|it| (message.delivery.cluster, it)),
-        );
+        let version = version.filter(|version| !version.is_empty());
+        let key = ProducerKey {
+            destination: topic,
+            source: source.to_owned(),
+            schema: version.map(|version| (message.delivery.cluster, version)),
+            is_encrypted: (draft.entry.as_ref())
+                .is_some_and(|entry| !entry.encryption_keys.is_empty()),
+        };
         let mut producers = self.producers.lock().await;
         if let Some(producer) = producers.get(&key).filter(|it| !it.has_failed()).cloned() {
             drop(producers);
             return producer.enqueue(draft).await;
         }
-        let mut builder = self.client.producer(&key.0).batching(None).chunking(true);
-        builder.options.encryption = self.policy.encryption.clone();
-        builder.options.gateway.is_encrypted = message.delivery.opaque_metadata().is_some();
+        let mut builder = self
+            .client
+            .producer(&key.destination)
+            .batching(None)
+            .chunking(true);
+        if !key.is_encrypted {
+            builder.options.encryption = self.policy.encryption.clone();
+        }
+        builder.options.gateway.is_encrypted = key.is_encrypted;
         builder.options.is_internal = true;
         if retry_topic.is_none() {
             builder.options.initial_subscription = self.policy.initial_subscription.clone();
         }
-        if let Some((_, version)) = &key.2 {
+        if let Some((_, version)) = &key.schema {
             builder.options.wire_schema = match self
                 .client
                 .schema_at(Some(partition.id), source, Some(version))

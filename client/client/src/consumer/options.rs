@@ -53,6 +53,9 @@ pub enum OnUnreadable {
     Fail,
     /// It is logged and acknowledged, with the rest of its batch.
     Discard,
+    /// Like `Fail`, but after the redeliveries that the [`DeadLetter`] policy allows, its entry moves to the
+    /// dead-letter topic as it has arrived: still encrypted or compressed, and with all its batch or chunks.
+    DeadLetter,
 }
 
 #[derive(Clone)]
@@ -131,6 +134,13 @@ impl Options {
         !self.is_reader && !self.gateway.is_non_durable
     }
 
+    /// Whether an entry with this redelivery count becomes a dead letter if it is unreadable.
+    pub fn moves_unreadable(&self, redelivery_count: u32) -> bool {
+        let is_last = |policy: &DeadLetter| redelivery_count >= policy.max_redeliveries;
+        self.on_unreadable == OnUnreadable::DeadLetter
+            && self.dead_letter.as_ref().is_some_and(is_last)
+    }
+
     pub fn budget(&self) -> Budget {
         let default = self.staging.is_none().then_some(PREFETCH_BYTES);
         let bytes = self
@@ -171,6 +181,8 @@ impl Options {
             "read_compacted needs an Exclusive or Failover subscription"
         } else if self.dead_letter.is_some() && !self.is_shared() {
             "dead letters need a Shared or Key_Shared subscription"
+        } else if self.on_unreadable == OnUnreadable::DeadLetter && self.dead_letter.is_none() {
+            "OnUnreadable::DeadLetter needs a consumer with a dead-letter policy"
         } else if self.staging.is_some() && !is_persistent {
             "staging needs persistent topics, or the messages of inactive partitions would be lost"
         } else {
@@ -263,7 +275,8 @@ impl<S: Schema> ConsumerBuilder<S> {
         self
     }
 
-    /// Where the subscription starts if it is new. Default: [`InitialPosition::Latest`].
+    /// Where the subscription starts if it is new. One that is missing at a reconnect, as on a topic that was
+    /// created again, starts at the oldest message. Default: [`InitialPosition::Latest`].
     pub fn initial_position(mut self, position: InitialPosition) -> Self {
         self.options.start = match position {
             InitialPosition::Latest => Position::Latest,

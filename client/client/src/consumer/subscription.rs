@@ -4,7 +4,7 @@ use super::acks::whole_entry;
 use super::dead_letter::DeadLetters;
 use super::{AckKind, Mailbox, Options, Partition, Queue, SubscriptionType, Unpacker};
 use crate::client::parse_topic;
-use crate::driver::{SeekTarget, Skip};
+use crate::driver::{Reply, SeekTarget, Skip};
 use crate::reader::Ends;
 use crate::staging::Planner;
 use crate::util::{lock, unix_millis};
@@ -20,6 +20,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, sleep};
 
 /// The largest batch whose messages can be acknowledged by id.
@@ -42,6 +43,8 @@ pub(crate) struct Subscription {
     pub(super) planner: Option<Mutex<Planner>>,
     pub(super) dead_letters: Option<DeadLetters>,
     pub(super) mailbox: Mailbox,
+    /// Asks its task to look for new partitions now.
+    pub(super) discoveries: UnboundedSender<Reply<()>>,
     /// Why its close has failed, until a caller is told.
     pub(super) close_failure: Mutex<Option<Error>>,
 }
@@ -57,6 +60,9 @@ impl Subscription {
     }
 
     pub(super) fn add_partition(&self, name: TopicName) -> Arc<Partition> {
+        if self.options.pattern.is_some() {
+            self.client.note_topic(&name);
+        }
         let (id, driver) = (self.client.next_id(), self.client.driver().clone());
         let partition = Partition::new(id, name, self.options.clone(), self.queue.clone(), driver);
         lock(&self.partitions).insert(id, partition.clone());
@@ -133,14 +139,61 @@ impl Subscription {
                 _ => self.fix_reader_start(partition, start).await.map(drop),
             };
         };
-        let is_exclusive = self.options.subscription_type == SubscriptionType::Exclusive;
-        match self.while_open(partition, start, async { Ok(()) }).await {
-            Err(error) if is_exclusive && error.kind() == ErrorKind::Busy => {}
-            created => created?,
-        }
+        self.create_subscription(partition, start).await?;
         let index = partition.name.partition().unwrap_or(0);
         lock(planner).add(partition.id, partition.name.base(), index);
         Ok(())
+    }
+
+    /// With staging, makes sure that the broker has the subscription on a partition.
+    pub(super) async fn create_subscription(
+        &self,
+        partition: &Arc<Partition>,
+        start: Position,
+    ) -> Result<()> {
+        let id = partition.id;
+        // A partition that staging has taken may still be reconnecting.
+        let is_subscribed = async {
+            let driver = self.client.driver();
+            match driver
+                .ask(move |state, reply| reply.send(Ok(state.is_open(id))))
+                .await?
+            {
+                true => Ok(()),
+                false => Err(Error::new(
+                    ErrorKind::Unavailable,
+                    "the consumer is not connected",
+                )),
+            }
+        };
+        let was_open = partition.is_open();
+        let is_exclusive = self.options.subscription_type == SubscriptionType::Exclusive;
+        let check = async {
+            if was_open {
+                is_subscribed.await
+            } else {
+                Ok(())
+            }
+        };
+        match self.while_open(partition, start, check).await {
+            Err(error) if is_exclusive && error.kind() == ErrorKind::Busy => Ok(()),
+            created => created,
+        }
+    }
+
+    /// Waits until the consumer has the partitions that its topics have now.
+    async fn discover(&self) -> Result<()> {
+        let (reply, result) = Reply::new();
+        // If the consumer is closed, the reply is dropped.
+        let _ = self.discoveries.send(reply);
+        let closed = || {
+            self.queue
+                .end_error()
+                .cloned()
+                .unwrap_or_else(|| Error::closed("consumer"))
+        };
+        let result = async { result.await.unwrap_or_else(|| Err(closed())) };
+        self.client.in_time("list the partitions", result).await
     }
 
     /// Runs an operation that needs the partition's consumer. If staging has not taken the
@@ -259,6 +312,12 @@ impl Subscription {
     }
 
     pub(super) async fn seek(&self, position: Position) -> Result<()> {
+        match position {
+            // A reader starts there on each partition that it finds later.
+            Position::Earliest if self.options.is_reader => {}
+            Position::At(_) | Position::After(_) => {}
+            _ => self.discover().await?,
+        }
         let mut partitions = self.partitions();
         if let Position::At(id) | Position::After(id) = position
             && let [first, _, ..] = partitions.as_slice()
@@ -337,6 +396,7 @@ impl Subscription {
 
     /// The last entry of each partition that has any.
     pub async fn ends(&self) -> Result<Ends> {
+        self.discover().await?;
         let partitions = self.partitions().into_iter();
         let ends = partitions.filter(|it| it.is_persistent).map(|it| async {
             let cluster = it.cluster();
@@ -348,6 +408,7 @@ impl Subscription {
     }
 
     pub(super) async fn unsubscribe(&self) -> Result<()> {
+        self.discover().await?;
         let partitions = self.partitions();
         let results = partitions.iter().map(|partition| {
             self.while_open(partition, Position::Earliest, async {

@@ -5,7 +5,7 @@ use super::dead_letter::{DeadLetters, Letter};
 use super::topics::Topics;
 use super::writer_schemas::WriterSchemas;
 use super::{Mailbox, Options, Queue, Subscription, Unpacker, coverage, timers};
-use crate::client::{CloseSignal, DiscoveryTimer};
+use crate::client::{BACKOFF_MAX, CloseSignal, DiscoveryTimer};
 use crate::closing::{Claim, Claimed};
 use crate::driver::Reply;
 use crate::staging::Planner;
@@ -18,7 +18,7 @@ use std::future::pending;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(super) enum Operation {
     Seek(Position),
@@ -73,7 +73,9 @@ pub(super) async fn start(
     let schemas = needs_writer_schema.then(|| WriterSchemas::new(client.clone(), queue.clone()));
     let unpacker = Unpacker::new(queue.clone(), options.clone(), schemas, mailbox.clone());
     let planner = |staging| Planner::new(staging, &options.subscription, options.prefetch_messages);
+    let (discoveries, discovery_requests) = unbounded_channel();
     let subscription = Arc::new(Subscription {
+        discoveries,
         consumer_name: (options.name.clone()).unwrap_or_else(|| format!("{:05x}", random() >> 44)),
         planner: options.staging.as_ref().map(planner).map(Mutex::new),
         client: client.clone(),
@@ -99,7 +101,9 @@ pub(super) async fn start(
         subscription: subscription.clone(),
         topics,
         discovery: client.discovery_timer(),
+        discovery_requests,
         claimed,
+        _ends_queue: EndsQueue(subscription.queue.clone()),
     };
     client.spawn(supervisor.run(started, receiver, letters, client.close_signal()));
     let result = client.finish_start(result, is_exclusive.then(|| operations.clone()));
@@ -115,7 +119,18 @@ struct Supervisor {
     subscription: Arc<Subscription>,
     topics: Topics,
     discovery: DiscoveryTimer,
+    discovery_requests: UnboundedReceiver<Reply<()>>,
     claimed: Claimed,
+    _ends_queue: EndsQueue,
+}
+
+/// The task is dropped when its runtime ends. A consumer without an open partition would not notice that.
+struct EndsQueue(Arc<Queue>);
+
+impl Drop for EndsQueue {
+    fn drop(&mut self) {
+        self.0.end(Error::closed("client"));
+    }
 }
 
 impl Supervisor {
@@ -162,6 +177,7 @@ impl Supervisor {
             () = serve => {}
             () = move_dead_letters => {}
         }
+        drop(self.discovery_requests);
         let partitions = subscription.partitions();
         let patience = subscription.client.operation_timeout();
         let (results, _) = tokio::join!(
@@ -204,16 +220,26 @@ impl Supervisor {
         started.take().into_iter().for_each(|it| it.send(Ok(())));
         let watch = topics.watch(&subscription.client);
         let discover = async {
+            let mut failure: Option<Error> = None;
             loop {
+                let mut replies = Vec::new();
+                let may_retry = failure.as_ref().is_some_and(Error::is_retryable);
                 tokio::select! {
                     () = self.discovery.tick() => {}
                     () = topics.changed(watch.as_ref()) => {}
+                    _ = self.discovery_requests.recv_many(&mut replies, usize::MAX) => {}
+                    () = sleep(BACKOFF_MAX), if may_retry => {}
                 }
                 // Messages may have been published before the partition was found.
-                if let Err(error) = update(subscription, topics, Position::Earliest).await {
+                let result = update(subscription, topics, Position::Earliest).await;
+                if let (Err(error), false) = (&result, may_retry) {
                     let name = &subscription.options.subscription;
                     tracing::warn!("cannot update the partitions of subscription {name}: {error}");
                 }
+                for reply in replies {
+                    reply.send(result.clone());
+                }
+                failure = result.err();
             }
         };
         let _: ((), (), ()) = tokio::join!(

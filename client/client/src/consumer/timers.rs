@@ -21,8 +21,17 @@ async fn maintain_chunks(subscription: &Subscription) {
         started.notified().await;
         loop {
             sleep(CHUNK_TICK).await;
+            let mut partitions = lock(&subscription.unpacker).chunks.partitions();
+            let congested = subscription.client.driver().ask(move |state, reply| {
+                partitions.retain(|id| state.is_congested(*id));
+                reply.send(Ok(partitions));
+            });
+            let congested = congested.await.unwrap_or_default();
             // Time in which this process did not run is no evidence against the broker.
-            if !lock(&subscription.unpacker).chunks.maintain(CHUNK_TICK) {
+            if !lock(&subscription.unpacker)
+                .chunks
+                .maintain(CHUNK_TICK, &congested)
+            {
                 break;
             }
         }

@@ -47,6 +47,7 @@ impl Topics {
         may_create: bool,
     ) -> Result<[BTreeSet<TopicName>; 2]> {
         try_join_all(self.named.iter_mut().map(|(topic, count)| async move {
+            client.note_topic(topic);
             // A topic never becomes partitioned, and never loses partitions.
             if *count != Some(0) {
                 *count = Some(client.look_up_partitions(topic, may_create).await?).max(*count);

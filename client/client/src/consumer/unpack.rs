@@ -2,6 +2,7 @@
 //! decompress, and split the batch.
 
 use super::acks::whole_entry;
+use super::assembly::Original;
 use super::budget::{Charge, Use};
 use super::chunks::{Chunk, Chunks};
 use super::dead_letter::Mailbox;
@@ -40,6 +41,8 @@ pub(crate) struct Unpacker {
     decryptor: Option<Decryptor>,
     writer_schemas: Option<WriterSchemas>,
     dead_letters: Mailbox,
+    /// The entries of the latest message, if they become a dead letter should it be unreadable.
+    originals: Vec<Original>,
     /// The messages that were returned, and their bytes.
     received: (u64, u64),
 }
@@ -84,6 +87,7 @@ impl Unpacker {
             options,
             writer_schemas,
             dead_letters,
+            originals: Vec::new(),
             received: (0, 0),
         }
     }
@@ -254,6 +258,13 @@ impl Unpacker {
             let _ = partition.ack(generation, [whole_entry(position)].into_iter());
             return None;
         }
+        let original = self
+            .options
+            .moves_unreadable(redelivery_count)
+            .then(|| Original {
+                metadata: metadata.clone(),
+                payload: payload.clone(),
+            });
         let payload = match is_opaque {
             true => Ok(payload),
             false => (self.options.gateway.check_size(&metadata))
@@ -269,14 +280,19 @@ impl Unpacker {
                     redelivery_count,
                     is_skipped: skip > 0,
                 };
-                let Some(assembled) = self.chunks.add(&chunk, payload) else {
+                let Some(assembled) = self.chunks.add(&chunk, payload, original) else {
                     pass_if_reader(&partition, generation, position);
                     return None;
                 };
                 redelivery_count = assembled.redelivery_count;
+                self.originals = assembled.originals;
                 (assembled.payload, assembled.positions)
             }
-            payload => (Some(payload), Vec::new()),
+            payload => {
+                self.originals.clear();
+                self.originals.extend(original);
+                (Some(payload), Vec::new())
+            }
         };
         // A reader has yet to read an evicted message.
         if payload.is_some() {
@@ -315,6 +331,7 @@ impl Unpacker {
             (None, _) => self.evicted(&delivery),
             (Some(Err(error)), _) => self.readable(&delivery, Err(error)),
             (Some(Ok(payload)), None) => {
+                self.originals.clear();
                 let single = single.unwrap_or_default();
                 Some(Ok(Envelope::new(delivery, None, single, payload)))
             }
@@ -370,6 +387,11 @@ impl Unpacker {
                 // If it is revoked, it is redelivered and discarded then.
                 let _ = delivery.ack(None);
                 None
+            }
+            (Err(error), _) if !self.originals.is_empty() => {
+                let originals = std::mem::take(&mut self.originals);
+                self.dead_letters.send_unreadable(delivery, originals);
+                Some(Err(error.for_message(delivery.id(None))))
             }
             (Err(error), _) => {
                 self.skip(delivery, false);
@@ -492,7 +514,7 @@ fn uncompressed(metadata: &MessageMetadata, payload: Bytes) -> Result<Bytes> {
 }
 
 /// Moves out the fields that a batched message has in its own metadata.
-fn take_single(metadata: &mut Arc<MessageMetadata>) -> SingleMessageMetadata {
+pub(super) fn take_single(metadata: &mut Arc<MessageMetadata>) -> SingleMessageMetadata {
     let metadata = Arc::make_mut(metadata);
     SingleMessageMetadata {
         properties: std::mem::take(&mut metadata.properties),

@@ -26,7 +26,7 @@ fn partitions_start_messages_until_a_quarter_of_the_budget_is_reserved() {
                 redelivery_count: 0,
                 is_skipped: false,
             };
-            chunks.add(&chunk, Ok(Bytes::from_static(b"first")));
+            chunks.add(&chunk, Ok(Bytes::from_static(b"first")), None);
             started += 1;
         }
         assert_eq!(started, expected);
