@@ -5,7 +5,8 @@
 /// A message is acknowledged only after the application has received it, and one that is not
 /// acknowledged comes again. A cumulative ack therefore leaves out an unreadable message and the
 /// chunks of an incomplete one. The exceptions are logged: a wrong checksum,
-/// [`OnUnreadable::Discard`](crate::OnUnreadable::Discard), and [chunks] that expire.
+/// [`OnUnreadable::Discard`](crate::OnUnreadable::Discard), and [chunks] that expire. An unreadable
+/// message that becomes a dead letter is reported as an error first.
 ///
 /// A message that the application has not failed comes twice only for one of these causes:
 ///
@@ -66,8 +67,9 @@ pub mod delivery {}
 /// `to_bytes`, so a reader or a seek that resumes there misses none. From the end, and on Apache
 /// Pulsar from a time or a producer's id, a message that began earlier is skipped with a warning.
 ///
-/// A message stalls while no chunk comes although the connection has room. A Shared or Key_Shared consumer then asks for its chunks again, after a wait
-/// that doubles up to 10 min. The first wait is 1 s, or 3 s for a Shared subscription on Apache
+/// A message stalls while no chunk comes although the connection has room. A Shared or Key_Shared
+/// consumer then asks for its chunks again, after a wait that doubles up to 10 min. The first wait is
+/// 1 s, or 3 s for a Shared subscription on Apache
 /// Pulsar, where it falls to 0.2 s while the requests prove necessary. The chunks of a message that
 /// cannot be completed, because its producer died or a seek passed its start, are acknowledged
 /// after [`chunk_expiry`](crate::ConsumerBuilder::chunk_expiry). Hulse ignores those acks, and
@@ -203,6 +205,6 @@ pub mod memory {}
 ///
 /// | `pod_count` | A pod should serve | Pods needed |
 /// | --- | --- | --- |
-/// | Not set | Every partition | `max(pulsar_client_pods_needed)`. The preferred ranges are evenly spaced only for 1, 2, 4, 8, … pods; with other counts, some partitions may be served only in turns. |
+/// | Not set | Every partition | `max(pulsar_client_pods_needed)`. The preferred ranges are evenly spaced only for 1, 2, 4, 8, … pods; with other counts, some partitions may be served only in turns. The count leaves each pod room to give parked partitions their turns. Gaps remain possible if a pod has room for only one partition of each topic, or is lag-aware. |
 /// | A function that returns the current replica count; it needs an ordinal | An equal share | `count(pulsar_client_pressure) + sum(pulsar_client_pressure)`. Pressure falls to 0 when every share is served, so this only scales out. |
 pub mod staging {}

@@ -6,7 +6,7 @@
 
 use super::prefetch::Prefetch;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A backlog figure older than this is ignored.
@@ -147,28 +147,28 @@ impl Partitions {
         ranked.iter().filter(|each| each.is_own).count()
     }
 
-    /// The fewest pods, with the ordinals from 0, that serve all partitions if each has room for `capacity`.
-    /// It is a power of two, because only then are their starting points evenly spaced.
-    pub fn pods_needed(&self, now: Duration, capacity: usize) -> u32 {
-        let ranked = self.ranked(now, Share::new(0, None));
-        let topics = BTreeSet::from_iter(ranked.iter().map(|each| each.topic)).len();
+    /// The fewest pods, with the ordinals from 0, that serve all partitions if each has `slots`, of which `rotating`
+    /// go to others in turns. It is a power of two, because only then are their starting points evenly spaced.
+    pub fn pods_needed(&self, slots: usize, rotating: usize) -> u32 {
+        let mut sizes = BTreeMap::<u64, u64>::new();
+        for partition in self.iter() {
+            let size = sizes.entry(partition.topic).or_default();
+            *size = (*size).max(u64::from(partition.index) + 1);
+        }
+        let slots_needed = |pods: u64| {
+            let own = |size: &u64| size.div_ceil(pods);
+            // Shedding takes from the best covered topic, so it spares a share only while
+            // another topic is covered better.
+            let sheddable = sizes.values().filter(|size| own(size) > 1);
+            let covered = sheddable.map(|size| (own(size) * CIRCLE).div_ceil(*size));
+            let covered = covered.max().unwrap_or(0);
+            let balanced = (sizes.values()).map(|size| own(size).max(size * covered / CIRCLE));
+            let with_turns = sizes.values().map(own).sum::<u64>() + rotating as u64;
+            with_turns.max(balanced.sum())
+        };
+        let largest = sizes.values().copied().max().unwrap_or(0);
         let mut pods = 1;
-        while pods < ranked.len() as u64 {
-            // For each pod, its partitions and their topics.
-            let mut shares = BTreeMap::<u64, (usize, BTreeSet<u64>)>::new();
-            for each in &ranked {
-                let (count, topics) = shares.entry(each.distance * pods / CIRCLE).or_default();
-                *count += 1;
-                topics.insert(each.topic);
-            }
-            // A pod also takes one partition of each topic that has none in its share.
-            let load = |(count, own): &(usize, BTreeSet<u64>)| count + topics - own.len();
-            if shares
-                .values()
-                .all(|share| load(share) <= capacity.max(topics))
-            {
-                break;
-            }
+        while pods < largest && slots_needed(pods) > slots as u64 {
             pods *= 2;
         }
         pods as u32

@@ -380,12 +380,10 @@ impl Planner {
         let Staging {
             max_parked,
             cooldown,
-            batch,
             ..
         } = self.settings;
         self.next_rotation = self.now + cooldown.min(Duration::from_secs(1));
-        let swaps = (self.slots / 4).clamp(1, batch.max(1));
-        for _ in self.partitions.count(Status::Next)..swaps {
+        for _ in self.partitions.count(Status::Next)..self.rotating_slots() {
             let swap = self
                 .partitions
                 .next_to_swap(self.now, self.share, max_parked, cooldown);
@@ -397,6 +395,11 @@ impl Planner {
             // The second lets the new partitions complete their turn, so they are the next to leave.
             self.next_rotation = self.now + cooldown + Duration::from_secs(1);
         }
+    }
+
+    /// How many parked partitions get their turn together.
+    fn rotating_slots(&self) -> usize {
+        (self.slots / 4).clamp(1, self.settings.batch.max(1))
     }
 
     fn update_state(&mut self) {
@@ -448,7 +451,7 @@ impl Planner {
         if !is_complete && (is_at_floor || is_lasting) {
             let share = self.partitions.share_size(self.now, self.share);
             self.unmet = share.saturating_sub(self.slots);
-            pods_needed = self.partitions.pods_needed(self.now, self.slots);
+            pods_needed = (self.partitions).pods_needed(self.slots, self.rotating_slots());
         }
         if pods_needed >= self.pods_needed || self.pods_held_until <= self.now {
             (self.pods_needed, self.pods_held_until) = (pods_needed, self.now + delay);

@@ -410,31 +410,30 @@ fn without_a_pod_count_the_pressure_gives_the_pods_needed_in_all() {
 /// The manifests' query, for pods with room for 4 to 30 partitions.
 #[test]
 fn an_autoscaler_that_follows_the_pods_needed_leaves_no_partition_unserved() {
+    let needed = |pod: &Pod| pod.planner.as_ref().unwrap().coverage().pods_needed;
     for topics in [&[24][..], &[18, 18, 18], &UNEQUAL, &[1, 1, 30]] {
-        for mebibytes in [40, 60, 85, 100, 130, 200, 280] {
+        for (mebibytes, batch) in [(40, 4), (60, 4), (85, 1), (85, 2), (130, 1), (280, 1)] {
             let mut world = World::stateful(topics, mebibytes);
             world.backlogs.fill(0);
-            let pod = |index| Some(staged().batch(1).pod_index(index));
-            world.add_pod(pod(0));
-            world.run(150);
-            let needed = world.pods[0]
-                .planner
-                .as_ref()
-                .unwrap()
-                .coverage()
-                .pods_needed;
+            let mut wanted = 1;
+            while world.pods.len() < wanted as usize {
+                for index in world.pods.len() as u32..wanted {
+                    world.add_pod(Some(staged().batch(batch).pod_index(index)));
+                }
+                world.run(150);
+                wanted = world.pods.iter().map(needed).max().unwrap();
+            }
+            let case = format!("{wanted} pods for {topics:?} of {mebibytes} MiB");
+            assert_eq!(world.holes(), 0, "{case}");
+            // Parked partitions get their turns in this time. A pod with one partition of each topic
+            // has only its own to give up for them, however many pods there are.
+            let has_spare_slot = world.pods[0].queues.len() > topics.len();
+            for _ in (0..80).filter(|_| has_spare_slot) {
+                world.run(5);
+                assert_eq!(world.holes(), 0, "{case} at {} s", world.second);
+            }
             let least = (1.0 + world.pods[0].pressure()).ceil() as u32;
-            (1..needed).for_each(|index| world.add_pod(pod(index)));
-            world.run(90);
-            assert_eq!(
-                world.holes(),
-                0,
-                "{needed} pods for {topics:?} of {mebibytes} MiB"
-            );
-            assert!(
-                topics.len() > 1 || needed < 2 * least,
-                "{needed} for {least}"
-            );
+            assert!(topics.len() > 1 || wanted < 3 * least, "{case}");
         }
     }
 }
