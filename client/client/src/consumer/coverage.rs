@@ -1,6 +1,7 @@
 //! Runs a consumer's staging planner and carries out its decisions.
 
 use super::{Partition, Subscription};
+use crate::client::BACKOFF_MAX;
 use crate::memory::MemoryShare;
 use crate::staging::{Action, LAG_PERIOD, Planner, TICK};
 use crate::util::lock;
@@ -8,19 +9,21 @@ use crate::{ErrorKind, Position, Staging};
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use hulse_model::Backoff;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 /// How long a partition waits for the application to answer its messages before it is closed.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause before the subscription is tried again on the partitions that may still lack it.
-const SUBSCRIBE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The first pause before the subscription is tried again on the partitions that may still lack it.
+const SUBSCRIBE_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Never returns if the consumer has staging.
-pub(super) async fn run(subscription: &Subscription) {
+/// Never returns if the consumer has staging. `reconnects` must be older than its first subscription.
+pub(super) async fn run(subscription: &Subscription, reconnects: watch::Receiver<()>) {
     let (Some(staging), Some(planner)) = (&subscription.options.staging, &subscription.planner)
     else {
         return;
@@ -35,7 +38,7 @@ pub(super) async fn run(subscription: &Subscription) {
     tokio::join!(
         runner.plan(),
         runner.observe_lag(),
-        runner.keep_subscriptions()
+        runner.keep_subscriptions(reconnects)
     );
 }
 
@@ -155,24 +158,27 @@ impl Runner<'_> {
 
     /// Creates the subscription on every partition again after each reconnect. The broker may be that of another
     /// cluster, or have a new topic of the same name, and keeps no message for a subscription that it lacks.
-    async fn keep_subscriptions(&self) {
+    /// A refusal is not final, as for the partitions that are taken.
+    async fn keep_subscriptions(&self, mut reconnects: watch::Receiver<()>) {
         let subscription = self.subscription;
-        let mut reconnects = subscription.client.driver().reconnects();
-        let mut doubtful = Vec::new();
+        let backoff = Backoff::new(SUBSCRIBE_RETRY_DELAY, BACKOFF_MAX);
+        let (mut doubtful, mut failures) = (Vec::new(), 0);
         loop {
+            let delay = backoff.fail(&mut failures);
             tokio::select! {
-                Ok(()) = reconnects.changed() => doubtful = subscription.partitions(),
-                () = sleep(SUBSCRIBE_RETRY_DELAY), if !doubtful.is_empty() => {}
+                Ok(()) = reconnects.changed() => (doubtful, failures) = (subscription.partitions(), 0),
+                () = sleep(delay), if !doubtful.is_empty() => {}
                 else => return,
             }
             doubtful.retain(|partition| lock(&subscription.partitions).contains_key(&partition.id));
-            let create = |partition| async move {
-                let created = subscription
-                    .create_subscription(&partition, Position::Earliest)
-                    .await;
-                created
-                    .is_err_and(|error| error.is_retryable())
-                    .then_some(partition)
+            let create = |partition: Arc<Partition>| async move {
+                let created = subscription.create_subscription(&partition, Position::Earliest);
+                let error = created.await.err()?;
+                if failures == 0 && !error.is_retryable() {
+                    let topic = &partition.name;
+                    tracing::warn!("cannot subscribe to {topic} now: {error}; trying again");
+                }
+                Some(partition)
             };
             let failed = join_all(std::mem::take(&mut doubtful).into_iter().map(create)).await;
             doubtful.extend(failed.into_iter().flatten());

@@ -214,6 +214,7 @@ impl Supervisor {
     async fn serve(&mut self, started: &mut Option<Reply<()>>) -> Error {
         let (subscription, topics) = (&*self.subscription, &mut self.topics);
         self.claimed.wait_for_earlier().await;
+        let reconnects = subscription.client.driver().reconnects();
         if let Err(error) = update(subscription, topics, subscription.options.start).await {
             return error;
         }
@@ -245,7 +246,7 @@ impl Supervisor {
         let _: ((), (), ()) = tokio::join!(
             discover,
             timers::run(subscription),
-            coverage::run(subscription)
+            coverage::run(subscription, reconnects)
         );
         pending().await
     }
