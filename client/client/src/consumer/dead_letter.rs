@@ -449,7 +449,7 @@ impl DeadLetters {
         let mut producers = self.producers.lock().await;
         if let Some(producer) = producers.get(&key).filter(|it| !it.has_failed()).cloned() {
             drop(producers);
-            return producer.enqueue(draft).await;
+            return enqueue(&producer, message, draft).await;
         }
         let mut builder = self
             .client
@@ -480,7 +480,7 @@ impl DeadLetters {
         }
         producers.insert(key, producer.clone());
         drop(producers);
-        producer.enqueue(draft).await
+        enqueue(&producer, message, draft).await
     }
 
     /// Producers that are in use by then close in the background.
@@ -495,6 +495,15 @@ impl DeadLetters {
         // The errors are ignored, because each failed send was already returned to its caller.
         join_all(producers.values().map(Producer::close)).await;
     }
+}
+
+/// Keeps the copied chunks of a message on one partition. Without a key they would go to all in turn.
+async fn enqueue(producer: &Producer, message: &Envelope, mut draft: Draft) -> Result<Receipt> {
+    let is_chunk = draft.entry.as_ref().is_some_and(|it| it.chunk_id.is_some());
+    if is_chunk && draft.metadata.partition_key.is_none() {
+        draft.partition = Some(message.delivery.position.entry as u32 % producer.partitions());
+    }
+    producer.enqueue(draft).await
 }
 
 pub(super) fn no_retry_topic() -> Error {
