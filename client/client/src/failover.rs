@@ -22,14 +22,14 @@ const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// names answers too. The client's latest 16 topics take turns. A check stores nothing, so it does not notice
 /// a cluster that only lacks bookies.
 ///
-/// Message ids, sequence ids, exclusive access and transactions belong to one cluster, so this happens at each move, also when the broker
-/// reports that a topic has migrated:
+/// Message ids, sequence ids, exclusive access and transactions belong to one cluster, so this happens at each
+/// move, also when the broker reports that a topic has migrated:
 ///
 /// | What | In the other cluster |
 /// | --- | --- |
-/// | Messages without a receipt | Are sent again, so both clusters may have them. A chunked message starts again at its first chunk. |
+/// | Messages without a receipt | Are sent again, so both clusters may have them, and after a return one may have them twice. A chunked message starts again at its first chunk. |
 /// | Sequence ids | Go on above the last one that the cluster has from the producer's name, unless the application [chooses them](crate::MessageBuilder::sequence_id) |
-/// | Exclusive access | Is asked for again, but never by fencing. The producer is [fenced](crate::ErrorKind::Fenced) if the topic has another, or has had another since the producer left that cluster. |
+/// | Exclusive access | Is asked for again, but never by fencing. The producer is [fenced](crate::ErrorKind::Fenced) if another has had exclusive access since it left that cluster, or if the topic has another producer now. In the second case, `WaitForExclusive` waits instead. |
 /// | Received messages | Are [revoked](crate::ErrorKind::Revoked), and queued acks are dropped |
 /// | A subscription | Continues where that cluster has it, or is created at the oldest message, also on the partitions that staging has not taken. [Replicate its state](crate::ConsumerBuilder::replicate_subscription_state) to have fewer duplicates. |
 /// | A reader, a table view | Start again at the oldest message. Unless the topic has migrated, a view that has caught up removes the keys that it has not found again. |
@@ -73,8 +73,8 @@ impl Failover {
         Failover { delay, ..self }
     }
 
-    /// How long the primary cluster must pass every check before the client returns. With `None` it stays
-    /// as long as the other is up. Default: 60 s.
+    /// How long the primary cluster must pass every check before the client returns. A check that the
+    /// cluster in use fails too does not count. With `None` it stays as long as the other is up. Default: 60 s.
     pub fn switch_back_delay(self, switch_back_delay: Option<Duration>) -> Failover {
         Failover {
             switch_back_delay,
@@ -82,7 +82,8 @@ impl Failover {
         }
     }
 
-    /// The time between two checks, and for which a check waits for a connection and then for its lookup, but at least 2 s. Default: 10 s.
+    /// The time between two checks. A check waits as long, but at least 2 s, for its connection and then for
+    /// its lookup. Default: 10 s.
     pub fn check_interval(self, check_interval: Duration) -> Failover {
         Failover {
             check_interval,
@@ -236,17 +237,17 @@ impl Selector {
             }
             let topic = self.health.next_topic();
             let is_up = async |cluster: &Candidate| self.is_up(cluster, topic.as_ref()).await;
+            let return_delay = (failover.switch_back_delay).filter(|_| current.url != primary.url);
+            let (is_primary_up, is_current_up) = tokio::join!(
+                async { return_delay.is_some() && is_up(&primary).await },
+                is_up(&current)
+            );
             let mut target = None;
-            if let Some(delay) = failover
-                .switch_back_delay
-                .filter(|_| current.url != primary.url)
-            {
-                target =
-                    has_lasted(&mut up_since, is_up(&primary).await, delay).then_some(&primary);
+            // A topic that neither serves, as in a deleted namespace, must not prevent the return for good.
+            if let Some(delay) = return_delay.filter(|_| is_primary_up || is_current_up) {
+                target = has_lasted(&mut up_since, is_primary_up, delay).then_some(&primary);
             }
-            if target.is_none()
-                && has_lasted(&mut down_since, !is_up(&current).await, failover.delay)
-            {
+            if target.is_none() && has_lasted(&mut down_since, !is_current_up, failover.delay) {
                 for other in [&primary].into_iter().chain(&self.secondaries) {
                     if target.is_none() && other.url != current.url && is_up(other).await {
                         target = Some(other);

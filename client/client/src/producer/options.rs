@@ -19,9 +19,11 @@ pub enum AccessMode {
     Shared,
     /// They may not. Creation fails with [`Fenced`](crate::ErrorKind::Fenced) if there is another.
     Exclusive,
-    /// They may not. Creation waits, without a timeout, until there is no other.
+    /// They may not. Creation waits until there is no other. Once the broker has queued it, it has no
+    /// timeout, also through an outage.
     WaitForExclusive,
-    /// They may not. The others are closed.
+    /// They may not. Its creation closes the others. It never takes the topic back from a successor, and
+    /// closes none in [another cluster](crate::Failover).
     ExclusiveWithFencing,
 }
 
