@@ -5,13 +5,16 @@
 //! `security` always start their own. For those in `transactions`, Apache Pulsar needs transactions and
 //! batch index acks, and for the migration in `clusters` a `clusterMigrationCheckDurationSeconds`.
 
+mod access_modes;
 mod acks;
 mod chunks;
 mod closing;
+mod cluster_checks;
 mod clusters;
 mod commands;
 mod connections;
 mod consumers;
+mod ended_runtime;
 mod failover;
 mod failures;
 mod fault_proxy;
@@ -21,17 +24,23 @@ mod memory;
 mod messages;
 #[cfg(target_os = "linux")]
 mod model;
+mod new_partitions;
 mod observing;
 mod producers;
 mod readers;
+mod recreated_topics;
 mod relay;
 mod rest_produce;
 mod routers;
 mod schemas;
 mod security;
+mod slow_link;
 mod staging;
 pub mod support;
+mod switching_consumers;
+mod switching_producers;
 mod timeouts;
 mod transactions;
+mod unreadable;
 mod urls;
 mod websocket;

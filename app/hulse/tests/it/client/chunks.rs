@@ -231,3 +231,32 @@ fn the_declared_size_of_an_abandoned_message_is_no_pressure() {
         assert_eq!(coverage().state, CoverageState::Full);
     });
 }
+
+#[test]
+fn a_reader_that_starts_within_a_message_gets_it_or_warns() {
+    run(async |it| {
+        let producer = chunked(it, 100).create().await.unwrap();
+        let last = producer.send(padded(0, 400)).await.unwrap();
+        producer.send("1").await.unwrap();
+        for index in 1..3 {
+            // Hulse goes back to the first chunk. Without that one, it acts like Apache Pulsar.
+            let rules = if it.is_hulse {
+                "drop MESSAGE times=1"
+            } else {
+                ""
+            };
+            let proxy = FaultProxy::start(it, rules, 0);
+            let chunk = MessageId::of_entry(last.ledger(), last.entry() - 3 + index);
+            for client in [&it.client, &proxy.client().connect().await.unwrap()] {
+                let log = tempfile::NamedTempFile::new().unwrap();
+                let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap());
+                let _guard = tracing::subscriber::set_default(subscriber.finish());
+                let reader = client.reader(it.topic("t")).start(Position::After(chunk));
+                let first = reader.open().await.unwrap().receive().await.unwrap();
+                let log = std::fs::read_to_string(log.path()).unwrap();
+                let warnings = log.matches("the start of the chunked message").count();
+                assert_eq!(warnings, number(&first) as usize, "after chunk {index}");
+            }
+        }
+    });
+}

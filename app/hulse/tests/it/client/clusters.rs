@@ -9,7 +9,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Runs a test with a second broker, which is always Hulse and has the same namespace.
-fn run_with_other(test: impl AsyncFnOnce(&Fixture, &Fixture)) {
+pub fn run_with_other(test: impl AsyncFnOnce(&Fixture, &Fixture)) {
     let (folder, settings) = (
         tempfile::tempdir().unwrap(),
         ["transactionCoordinatorEnabled=true"],

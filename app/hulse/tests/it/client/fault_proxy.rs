@@ -30,6 +30,10 @@ impl FaultProxy {
         FaultProxy { child, url }
     }
 
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
     pub fn client(&self) -> ClientBuilder {
         builder(&self.url)
     }

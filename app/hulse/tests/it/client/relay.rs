@@ -1,9 +1,12 @@
-//! A TCP relay to the broker under test, which can lose connections and damage data.
+//! A TCP relay to the broker under test, which can lose connections, damage data and be slow.
 
 use crate::client::support::{Fixture, builder, eventually};
 use hulse_client::ClientBuilder;
+use hulse_pulsar_wire::proto::base_command::Type;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -22,6 +25,14 @@ pub struct Relay {
     pub is_down: AtomicBool,
     /// Whether to stop reading what the client sends, until the next cut.
     pub is_stalled: AtomicBool,
+    /// Whether to drop the broker's responses to lookups.
+    pub drops_lookups: AtomicBool,
+    /// The bytes per second from the broker on each connection; 0 is no limit.
+    pub rate: AtomicUsize,
+    /// Passed on from the broker so far.
+    pub received_bytes: AtomicUsize,
+    /// The same in frames, by their type.
+    received_frames: Mutex<BTreeMap<i32, usize>>,
     cuts: Notify,
     /// How many more bytes of the client to pass on, before the rest waits for `resume`.
     allowance: Mutex<Option<usize>>,
@@ -29,12 +40,16 @@ pub struct Relay {
 
 impl Relay {
     pub async fn start(fixture: &Fixture) -> Arc<Relay> {
+        Relay::to(&fixture.url).await
+    }
+
+    pub async fn to(url: &str) -> Arc<Relay> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let relay = Arc::new(Relay {
             url: format!("pulsar://{}", listener.local_addr().unwrap()),
             ..Relay::default()
         });
-        let broker = fixture.url.trim_start_matches("pulsar://").to_owned();
+        let broker = url.trim_start_matches("pulsar://").to_owned();
         let shared = relay.clone();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -49,6 +64,12 @@ impl Relay {
 
     pub fn client(&self) -> ClientBuilder {
         builder(&self.url).prefer_service_url(true)
+    }
+
+    /// How many frames of a type the broker has sent through it.
+    pub fn received(&self, kind: Type) -> usize {
+        let frames = self.received_frames.lock().unwrap();
+        frames.get(&(kind as i32)).copied().unwrap_or(0)
     }
 
     pub fn stall_after(&self, bytes: usize) {
@@ -90,10 +111,25 @@ impl Relay {
                     frame[at] ^= 1;
                 }
                 has_dropped |= self.is_muted.load(SeqCst);
-                if !has_dropped {
-                    let frame = [&size.to_be_bytes()[..], &frame].concat();
-                    to_client.write_all(&frame).await.ok()?;
+                // The type is the command's first field.
+                let kind = i32::from(frame[5]);
+                let is_lookup = kind == Type::LookupResponse as i32;
+                if has_dropped || is_lookup && self.drops_lookups.load(SeqCst) {
+                    continue;
                 }
+                if let rate @ 1.. = self.rate.load(SeqCst) {
+                    let seconds = frame.len() as f64 / rate as f64;
+                    tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
+                }
+                let frame = [&size.to_be_bytes()[..], &frame].concat();
+                self.received_bytes.fetch_add(frame.len(), SeqCst);
+                to_client.write_all(&frame).await.ok()?;
+                *self
+                    .received_frames
+                    .lock()
+                    .unwrap()
+                    .entry(kind)
+                    .or_default() += 1;
             }
             Some(())
         };

@@ -2,7 +2,9 @@
 
 use crate::client::support::*;
 use crate::support::{self as process, hulse, text};
-use hulse_client::{ErrorKind, Memory, MemoryUsage, Position, Staging, SubscriptionType};
+use hulse_client::{
+    CoverageState, ErrorKind, Memory, MemoryUsage, Position, Staging, SubscriptionType,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -212,5 +214,36 @@ fn a_pattern_subscribes_again_to_a_topic_that_was_deleted_and_created() {
         it.partition("t", 3);
         it.publish("t", 0..9, 1).await;
         assert_eq!(sorted(consume(&consumer, 9).await), all(0..9));
+    });
+}
+
+#[test]
+fn a_pause_during_the_start_is_no_pressure() {
+    run(async |it| {
+        it.partition("t", 54);
+        let samples = Arc::new(AtomicU64::new(0));
+        let counter = samples.clone();
+        let memory = Memory::custom(move || {
+            counter.fetch_add(1, SeqCst);
+            MemoryUsage {
+                used: 100 * MIB,
+                limit: 1000 * MIB,
+            }
+        });
+        let staging = Staging::new(memory).interval(NEVER).cooldown(SOON);
+        let consumer = it.consumer("t").staging(staging).subscribe().await.unwrap();
+        let coverage = || consumer.coverage().unwrap();
+        eventually(|| coverage().active == 4).await;
+        consumer.pause();
+        eventually(|| coverage().state == CoverageState::Saturated).await;
+        // Pressure rises after two cooldowns, which is one sample here.
+        let start = samples.load(SeqCst);
+        eventually(|| samples.load(SeqCst) > start + 5).await;
+        assert_eq!((coverage().pressure, coverage().unmet), (0.0, 0));
+        let page = coverage().prometheus();
+        assert!(
+            page.contains("pods_needed{subscription=\"s\"} 1\n"),
+            "{page}"
+        );
     });
 }

@@ -144,6 +144,19 @@ impl Fixture {
         self.topic_admin("PUT", &format!("{name}/partitions"), &count.to_string());
     }
 
+    pub fn deduplicate(&self) {
+        let path = format!("namespaces/{}/deduplication", self.namespace);
+        self.admin("POST", &path, "true");
+    }
+
+    /// Whether each partition has subscription `s`.
+    pub fn is_subscribed(&self, name: &str, partitions: u32) -> bool {
+        (0..partitions).all(|it| {
+            self.subscription(&format!("{name}-partition-{it}"))
+                .is_object()
+        })
+    }
+
     pub fn stats(&self, name: &str) -> Value {
         serde_json::from_str(&self.topic_admin("GET", &format!("{name}/stats"), "")).unwrap()
     }
