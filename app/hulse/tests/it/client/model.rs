@@ -1,9 +1,12 @@
 //! Runs pods with a seeded combination of features through the fault proxy, and checks what they
 //! receive against a model of the promises. `HULSE_MODEL_SEEDS` selects the seeds, as in `0..4`.
+//! `switches` runs the same while producers and pods move between two clusters.
 
 mod application;
 mod history;
+mod moving_producer;
 mod scenario;
+mod switches;
 
 use crate::client::fault_proxy::FaultProxy;
 use crate::client::memory::{isolated, peak};
@@ -13,6 +16,7 @@ use history::History;
 use hulse_client::{Client, Position};
 use scenario::Scenario;
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -22,9 +26,14 @@ const STALL_TIME: Duration = Duration::from_secs(6);
 
 #[test]
 fn every_combination_of_features_keeps_the_promises() {
-    let seeds = std::env::var("HULSE_MODEL_SEEDS").unwrap_or("8..14".to_owned());
-    let (first, end) = seeds.split_once("..").unwrap();
-    isolated(first.parse().unwrap()..end.parse().unwrap(), check);
+    isolated(seeds(8..14), check);
+}
+
+fn seeds(default: Range<u64>) -> Range<u64> {
+    std::env::var("HULSE_MODEL_SEEDS").map_or(default, |seeds| {
+        let (first, end) = seeds.split_once("..").unwrap();
+        first.parse().unwrap()..end.parse().unwrap()
+    })
 }
 
 async fn check(it: &Fixture, seed: u64) {
@@ -65,15 +74,7 @@ async fn check(it: &Fixture, seed: u64) {
         () = watch(it, scenario, history) => unreachable!(),
         () = finished => {}
     }
-    let dead_letters = it
-        .client
-        .reader(it.topic("t-s-DLQ"))
-        .start(Position::Earliest);
-    let dead_letters = dead_letters.prefetch_bytes(1).open().await.unwrap();
-    let mut dead = Vec::new();
-    while let Some(message) = dead_letters.receive_available().await.unwrap() {
-        dead.push(scenario.verify(&message));
-    }
+    let dead = stored(it, "t-s-DLQ", scenario).await;
     let summary = history.borrow().check(&dead);
     eprintln!(
         "{summary}; peak {} MiB; {:.1?}",
@@ -81,6 +82,17 @@ async fn check(it: &Fixture, seed: u64) {
         started.elapsed()
     );
     assert!(peak() < scenario.memory_limit(), "too much memory");
+}
+
+/// The numbers of a topic's whole messages, in the order of each partition.
+async fn stored(it: &Fixture, name: &str, scenario: &Scenario) -> Vec<u32> {
+    let reader = it.client.reader(it.topic(name)).start(Position::Earliest);
+    let reader = reader.prefetch_bytes(1).open().await.unwrap();
+    let mut numbers = Vec::new();
+    while let Some(message) = reader.receive_available().await.unwrap() {
+        numbers.push(scenario.verify(&message));
+    }
+    numbers
 }
 
 /// Fills the memory that staging sees until partitions are shed, twice.

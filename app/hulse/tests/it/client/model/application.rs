@@ -4,11 +4,20 @@ use super::history::History;
 use super::scenario::{Acks, Failures, Scenario};
 use crate::client::support::{SOON, cancel_after};
 use hulse_client::{
-    Batching, Consumer, ConsumerBuilder, ErrorKind, Message, Position, ProducerBuilder,
+    Batching, Consumer, ConsumerBuilder, ErrorKind, Message, Position, Producer, ProducerBuilder,
+    Receipt,
 };
 use std::cell::RefCell;
 
 pub async fn publish(producer: ProducerBuilder, scenario: &Scenario, index: u32) {
+    let producer = configure(producer, scenario).create().await.unwrap();
+    for number in scenario.numbers_of(index) {
+        drop(enqueue(&producer, scenario, number).await);
+    }
+    producer.flush().await.unwrap();
+}
+
+pub fn configure(producer: ProducerBuilder, scenario: &Scenario) -> ProducerBuilder {
     let mut batching = Batching::new().max_messages(scenario.batch);
     if scenario.batches_by_key {
         batching = batching.by_key(true);
@@ -20,13 +29,13 @@ pub async fn publish(producer: ProducerBuilder, scenario: &Scenario, index: u32)
     if scenario.has_chunks {
         producer = producer.max_chunk_bytes(12_000);
     }
-    let producer = producer.max_pending_bytes(1 << 20).create().await.unwrap();
-    for number in (index..scenario.count).step_by(scenario.producers as usize) {
-        let message = producer.message(scenario.payload(number));
-        let message = message.key(scenario.key(number).to_string());
-        drop(message.enqueue().await.unwrap());
-    }
-    producer.flush().await.unwrap();
+    producer.max_pending_bytes(1 << 20)
+}
+
+pub async fn enqueue(producer: &Producer, scenario: &Scenario, number: u32) -> Receipt {
+    let message = producer.message(scenario.payload(number));
+    let message = message.key(scenario.key(number).to_string());
+    message.enqueue().await.unwrap()
 }
 
 /// Never returns.
@@ -64,15 +73,15 @@ pub async fn run_pod(
         let received = history.borrow().received();
         if received > scenario.count / 3 && std::mem::take(&mut seeks) {
             retry(async || consumer.seek(Position::Earliest).await).await;
-            // Other pods would still send the acks that they have queued.
-            if scenario.pods == 1 {
+            // Other pods would still send the acks that they have queued, and a seek is for one cluster.
+            if scenario.pods == 1 && !scenario.has_switches {
                 history.borrow_mut().restart();
             }
         }
         if received > scenario.count / 2 && std::mem::take(&mut restarts) {
             let closed = consumer.close().await;
             assert!(
-                closed.is_ok() || scenario.has_cuts || scenario.has_seek,
+                closed.is_ok() || scenario.has_cuts || scenario.has_seek || scenario.has_switches,
                 "{closed:?}"
             );
             consumer = retry(async || builder().subscribe().await).await;

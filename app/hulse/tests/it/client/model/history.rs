@@ -94,6 +94,23 @@ impl History<'_> {
         format!("{} are not handled: {first:?}", self.unhandled().count())
     }
 
+    /// Checks what the clusters hold once every message has its receipt.
+    pub fn check_stored(&self, clusters: &[Vec<u32>]) {
+        let stored = BTreeSet::from_iter(clusters.iter().flatten());
+        let lost = Vec::from_iter((0..self.scenario.count).filter(|it| !stored.contains(it)));
+        assert!(
+            lost.is_empty(),
+            "confirmed, but whole in no cluster: {lost:?}"
+        );
+        for numbers in clusters {
+            let (mut seen, mut last) = (BTreeSet::new(), BTreeMap::new());
+            for number in numbers.iter().filter(|it| seen.insert(**it)) {
+                let last = last.insert(self.scenario.key(*number), number);
+                assert!(last < Some(number), "{number} is stored after {last:?}");
+            }
+        }
+    }
+
     /// Checks the outcome once the backlog is gone, and describes it.
     pub fn check(&self, dead_letters: &[u32]) -> String {
         let dead = BTreeSet::from_iter(dead_letters);

@@ -5,7 +5,7 @@ use crate::client::support::{SOON, number};
 use fastrand::Rng;
 use hulse_client::SubscriptionType::{self, *};
 use hulse_client::{
-    Compression, ConsumerBuilder, DeadLetter, Memory, MemoryUsage, Message, Staging,
+    AccessMode, Compression, ConsumerBuilder, DeadLetter, Memory, MemoryUsage, Message, Staging,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -73,6 +73,9 @@ pub struct Scenario {
     pub batches_by_key: bool,
     /// Whether receives are dropped at their first or second poll.
     pub drops_receives: bool,
+    /// Whether producers and pods move between two clusters.
+    pub has_switches: bool,
+    pub access_mode: AccessMode,
 }
 
 impl Scenario {
@@ -135,7 +138,38 @@ impl Scenario {
             has_cuts: random.u8(..4) == 0,
             batches_by_key: random.bool(),
             drops_receives: random.bool(),
+            has_switches: false,
+            access_mode: AccessMode::Shared,
         }
+    }
+
+    /// The same in two clusters, with exclusive access and more often with chunks.
+    pub fn with_switches(seed: u64) -> Scenario {
+        let (plain, random) = (Scenario::new(seed), &mut Rng::with_seed(!seed));
+        let modes = [
+            AccessMode::Shared,
+            AccessMode::Exclusive,
+            AccessMode::WaitForExclusive,
+            AccessMode::ExclusiveWithFencing,
+        ];
+        Scenario {
+            has_switches: true,
+            access_mode: match plain.producers {
+                1 => pick(random, modes),
+                _ => AccessMode::Shared,
+            },
+            has_chunks: plain.has_chunks || plain.sizes != Sizes::Small && random.bool(),
+            ..plain
+        }
+    }
+
+    /// The source of a producer's own decisions.
+    pub fn random_of(&self, producer: u32) -> Rng {
+        Rng::with_seed(!self.seed << 8 | u64::from(producer))
+    }
+
+    pub fn numbers_of(&self, producer: u32) -> impl Iterator<Item = u32> + use<> {
+        (producer..self.count).step_by(self.producers as usize)
     }
 
     pub fn is_shared(&self) -> bool {
@@ -174,9 +208,11 @@ impl Scenario {
         self.kind == Shared && self.has_chunks && is_lost
     }
 
-    /// Apache Pulsar sometimes reorders a key that moves between consumers, with any client.
+    /// Apache Pulsar sometimes reorders a key that moves between consumers, with any client. Two clusters
+    /// that do not replicate have no common order; `History::check_stored` checks that of each.
     pub fn keeps_key_order(&self, is_hulse: bool) -> bool {
-        !self.is_shared() || self.kind == KeyShared && (is_hulse || self.pods == 1)
+        let keeps_keys = self.kind == KeyShared && (is_hulse || self.pods == 1);
+        !self.has_switches && (!self.is_shared() || keeps_keys)
     }
 
     /// Why a message may be received again although it has not failed.
@@ -184,6 +220,7 @@ impl Scenario {
         let fails = self.failures != Failures::None;
         let closes = self.has_pressure || self.has_restart;
         let causes = [
+            (self.has_switches, "a move to another cluster"),
             (self.has_cuts, "a lost connection"),
             (self.has_seek, "a seek"),
             (
