@@ -7,8 +7,9 @@
 //! | [`BegunMessage`] | A chunked message is whole only where all its chunks are | It is sent again from its first chunk |
 //! | [`Start`] | Positions and subscriptions are local | The subscription is created, and a reader starts, at the oldest message |
 //!
-//! Transactions belong to a cluster too, so their sends fail. The user of a consumer must forget the positions
-//! that it holds when it gets [`ClientEvent::Moved`](crate::client::ClientEvent::Moved).
+//! Transactions and the backoff belong to a cluster too: the sends of the former fail, and the latter starts
+//! again. The user of a consumer must forget the positions that it holds when
+//! it gets [`ClientEvent::Moved`](crate::client::ClientEvent::Moved).
 
 use crate::client::ClusterId;
 use crate::client::interface::{Numbering, Subscribe};
@@ -51,7 +52,7 @@ pub(crate) struct SequenceIds {
     highest_known: Option<u64>,
     /// The latest id that the cluster has reported and this producer had not written.
     last_of_others: Option<u64>,
-    /// The lowest id that the next [`Numbering::Automatic`] entry may have. It never falls.
+    /// The lowest id that the next [`Numbering::Automatic`] entry may have.
     first_free: u64,
     /// How far such entries have been raised in all.
     shift: u64,

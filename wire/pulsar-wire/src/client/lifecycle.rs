@@ -71,6 +71,8 @@ pub enum LifecycleInput {
         /// The new one.
         to: ClusterId,
     },
+    /// The caller has chosen another cluster, so the failures so far are not to delay the attempts there.
+    ResetBackoff,
     /// An attempt that is scheduled is to wait no longer than the first backoff.
     RetrySoon,
     /// The application closes it.
@@ -202,6 +204,7 @@ impl Lifecycle {
                 self.schedule_retry(ctx);
                 ctx.emit(ClientEvent::Moved(self.handle));
             }
+            (Input::ResetBackoff, _) => self.failures = 0,
             (Input::RetrySoon, Stage::Scheduled(at)) => {
                 let soon = ctx.instant().after(self.settings.backoff_initial);
                 self.stage = Stage::Scheduled(at.min(soon));

@@ -67,7 +67,9 @@ impl Pool {
             if !member.has_ended {
                 member.retire(now);
             }
-            for (handle, _) in member.client.stages() {
+            for (handle, _) in Vec::from_iter(member.client.stages()) {
+                // A migration keeps its backoff, since two clusters can name each other.
+                member.advance(now, handle, LifecycleInput::ResetBackoff);
                 self.homes.insert(handle, *id);
                 self.migrations.insert(handle, cluster);
             }
