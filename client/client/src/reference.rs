@@ -99,7 +99,8 @@ pub mod chunks {}
 /// The protocol counts messages, and permits cannot be taken back. When more arrives than the
 /// budget allows, by an eighth to a quarter, the consumer drops the rest and gets it again once its
 /// queue is empty. Nothing is lost or reordered. Each overflow lowers the prefetch for longer, so
-/// they become rare.
+/// they become rare. Hulse sends all chunks of a message for one permit, so the rest of a message that
+/// has begun may exceed the budget by 1 MiB.
 ///
 /// | Subscription | Gets the dropped entries by |
 /// | --- | --- |

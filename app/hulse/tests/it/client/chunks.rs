@@ -1,12 +1,14 @@
 //! Chunked messages together with partitions, cumulative acks, small windows and small budgets.
 
 use crate::client::fault_proxy::FaultProxy;
+use crate::client::relay::Relay;
 use crate::client::support::*;
 use futures_util::future::{join_all, try_join_all};
 use hulse_client::{
     CoverageState, Memory, MemoryUsage, MessageId, Position, ProducerBuilder, Staging,
     SubscriptionType,
 };
+use hulse_pulsar_wire::proto::base_command::Type;
 use std::time::Duration;
 
 fn chunked(it: &Fixture, bytes: usize) -> ProducerBuilder {
@@ -257,6 +259,31 @@ fn a_reader_that_starts_within_a_message_gets_it_or_warns() {
                 let warnings = log.matches("the start of the chunked message").count();
                 assert_eq!(warnings, number(&first) as usize, "after chunk {index}");
             }
+        }
+    });
+}
+
+#[test]
+fn a_message_above_the_budget_that_hulse_sends_for_one_permit_comes_once() {
+    const CHUNKS: usize = 40;
+    run(async |it| {
+        // Apache Pulsar sends a chunk for each permit.
+        if !it.is_hulse {
+            return;
+        }
+        publish_padded(chunked(it, 10_000), 0..1, |_| CHUNKS * 10_000).await;
+        for kind in [SubscriptionType::Shared, SubscriptionType::KeyShared] {
+            let relay = Relay::start(it).await;
+            let client = relay.client().connect().await.unwrap();
+            let consumer = consumer(&client, &it.topic("t")).subscription_type(kind);
+            let consumer = consumer.prefetch_bytes(200_000).subscribe().await.unwrap();
+            eventually(|| relay.received(Type::Message) >= CHUNKS).await;
+            // The response follows the chunks, so the client has then queued or dropped them all.
+            client.topic_schema(&it.topic("t")).await.unwrap();
+            assert_eq!(number(&consumer.receive().await.unwrap()), 0);
+            consumer.close().await.unwrap();
+            assert_eq!(relay.received(Type::Message), CHUNKS, "{kind:?}");
+            it.topic_admin("DELETE", "t/subscription/s", "");
         }
     });
 }

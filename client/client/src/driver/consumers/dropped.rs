@@ -32,6 +32,7 @@ pub(super) struct Dropped {
     due: BTreeMap<Position, Entries>,
     /// Messages whose first chunk has arrived, but not their last.
     unfinished: VecDeque<Unfinished>,
+    has_dropped_latest: bool,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +63,7 @@ impl Dropped {
         {
             due.remove();
         }
+        self.has_dropped_latest = !has_room;
         if !has_room {
             let positions = vec![position];
             self.make_due(Entries { positions, bytes });
@@ -106,6 +108,10 @@ impl Dropped {
             .into_iter()
             .for_each(|it| self.make_due(it.dropped));
         !is_dropped && self.admit(position, bytes, room != Room::Full)
+    }
+
+    pub fn has_dropped_latest(&self) -> bool {
+        self.has_dropped_latest
     }
 
     pub fn is_empty(&self) -> bool {

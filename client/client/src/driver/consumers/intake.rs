@@ -171,7 +171,7 @@ impl Intake {
         received: Option<&Received>,
         room: Room,
     ) -> bool {
-        let has_room = room == Room::Free;
+        let has_room = room == Room::Free || room == Room::Reserve && self.is_rest(received);
         if !self.is_persistent {
             return has_room;
         }
@@ -205,6 +205,15 @@ impl Intake {
             self.kept.insert(position);
         }
         !is_repeat
+    }
+
+    /// Whether an entry continues a chunked message of which nothing was dropped. Hulse sends all chunks for one
+    /// permit, so a message above the budget would overflow it again at each attempt.
+    fn is_rest(&self, received: Option<&Received>) -> bool {
+        let is_later_chunk = received.is_some_and(|it| it.metadata.chunk_id() > 0);
+        let is_shared = self.subscription_type == SubscriptionType::Shared;
+        let has_dropped = is_shared && self.dropped.has_dropped_latest();
+        self.is_hulse && is_later_chunk && !has_dropped
     }
 
     /// Notes that an abort may bring back the entries up to this one.
