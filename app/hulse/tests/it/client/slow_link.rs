@@ -5,11 +5,11 @@ use crate::client::support::*;
 use hulse_client::SubscriptionType;
 use std::sync::atomic::Ordering::SeqCst;
 
-const PARTITIONS: u32 = 24;
-const CHUNK: usize = 128 * 1024;
-const MESSAGE: usize = 3 * CHUNK;
+const PARTITIONS: u32 = 8;
+const CHUNK: usize = 256 * 1024;
+const MESSAGE: usize = 6 * CHUNK;
 
-/// One chunk of each partition takes longer than a message may stall.
+/// Hulse sends about 1 MiB of a partition at a time, so each message waits seconds for the others.
 #[test]
 fn chunked_messages_on_many_partitions_cross_the_link_once() {
     run(async |it| {
@@ -19,7 +19,7 @@ fn chunked_messages_on_many_partitions_cross_the_link_once() {
         let relay = Relay::start(it).await;
         relay.rate.store(1_250_000, SeqCst);
         let client = relay.client().connect().await.unwrap();
-        let consumer = consumer(&client, &it.topic("t")).prefetch_messages(1);
+        let consumer = consumer(&client, &it.topic("t"));
         let consumer = consumer.subscription_type(SubscriptionType::Shared);
         let consumer = consumer.subscribe().await.unwrap();
         let numbers = consume(&consumer, PARTITIONS as usize).await;
