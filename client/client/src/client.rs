@@ -325,7 +325,7 @@ impl ClientBuilder {
 
     /// Connects. Each host of the URL is tried once, for at most the operation timeout; if none
     /// accepts, the [failover](Self::failover) clusters are, and then the first one's error is returned.
-    /// With a failover, a cluster that answers no lookup is used only if no other does.
+    /// With a failover, a primary cluster that answers no lookup is used only if no other answers one.
     ///
     /// # Panics
     /// If it is not called on a tokio runtime with I/O and time enabled.

@@ -86,7 +86,8 @@ impl<S: Schema> ReaderBuilder<S> {
         ReaderBuilder(self.0.decryption(keys))
     }
 
-    /// Whether an unreadable message is reported or only logged. It is skipped either way.
+    /// Whether an unreadable message is reported or only logged. It is skipped either way, and
+    /// [`OnUnreadable::DeadLetter`] is an error.
     /// Default: [`OnUnreadable::Fail`].
     pub fn on_unreadable(self, action: OnUnreadable) -> Self {
         ReaderBuilder(self.0.on_unreadable(action))
@@ -124,7 +125,8 @@ impl<S> Reader<S> {
         self.0.has_reached_end_of_topic()
     }
 
-    /// Continues at another position; see [`Consumer::seek`]. Only a seek to a time or to the end waits for the broker.
+    /// Continues at another position; see [`Consumer::seek`]. Only a seek to a time or to the end waits
+    /// for the broker.
     pub async fn seek(&self, position: Position) -> Result<()> {
         self.0.seek(position).await
     }

@@ -125,7 +125,8 @@ impl<S: Schema<Value: Clone>> TableView<S> {
         self.read(|table| table.iter().map(copy).collect())
     }
 
-    /// Waits until the view includes all messages that are stored now, also on partitions that were just added. Cancel safe.
+    /// Waits until the view includes all messages that are stored now, also on partitions that were just added.
+    /// Cancel safe.
     pub async fn refresh(&self) -> Result<()> {
         let (reply, result) = Reply::new();
         if let Ok(permit) = self.refreshes.clone().acquire_owned().await {

@@ -248,8 +248,8 @@ impl<S: Schema> ConsumerBuilder<S> {
 
     /// Adds the topics of one namespace whose names match a regular expression, as in
     /// `persistent://public/default/orders-.*` or `orders-.*`. Only the last part is a pattern, in
-    /// the syntax of `java.util.regex`. Topics and partitions that appear later are read from their
-    /// first message.
+    /// the syntax of `java.util.regex`. Topics and partitions that appear later, also after a
+    /// deletion, are read from their first message.
     ///
     /// It must match a topic's whole local name, without a partition suffix. `\Q…\E`, look-around,
     /// possessive quantifiers and back references work, and `\d`, `\w` and `(?i)` cover only ASCII.

@@ -8,8 +8,8 @@
 //! | [`Start`] | Positions and subscriptions are local | The subscription is created, and a reader starts, at the oldest message |
 //!
 //! Transactions and the backoff belong to a cluster too: the sends of the former fail, and the latter starts
-//! again. The user of a consumer must forget the positions that it holds when
-//! it gets [`ClientEvent::Moved`](crate::client::ClientEvent::Moved).
+//! again. The user of a consumer must forget the positions that it holds when it gets
+//! [`ClientEvent::Moved`](crate::client::ClientEvent::Moved).
 
 use crate::client::ClusterId;
 use crate::client::interface::{Numbering, Subscribe};
