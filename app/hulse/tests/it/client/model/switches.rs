@@ -30,7 +30,7 @@ pub struct Cluster<'a> {
 
 #[test]
 fn every_combination_of_features_keeps_the_promises_between_two_clusters() {
-    isolated_with(&SETTINGS, seeds(0..4), async |east, seed| {
+    isolated_with(&SETTINGS, seeds(1..6), async |east, seed| {
         // Apache Pulsar never removes the chunks that a producer has left, so its backlog tells no end.
         if east.is_hulse {
             let folder = tempfile::tempdir().unwrap();
