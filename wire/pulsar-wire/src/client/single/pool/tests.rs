@@ -309,3 +309,17 @@ fn a_migrated_producer_has_its_own_connections_until_it_closes() {
     cluster.request(ClientRequest::CloseProducer(1));
     assert_eq!((cluster.peers.len(), cluster.pool.cluster()), (before, 0));
 }
+
+#[test]
+fn failures_in_one_cluster_do_not_delay_the_open_in_the_next() {
+    let mut cluster = Cluster::new(false, false);
+    (cluster.owner, cluster.held) = ("a", Some(Vec::new()));
+    cluster.create(1);
+    // Each cluster is left before it answers.
+    for id in 1..10 {
+        cluster.pool.switch_to(cluster.now, id);
+        cluster.wait(1);
+        let stage = cluster.pool.producer(1).unwrap().stage();
+        assert!(matches!(stage, Stage::Opening(_)), "{id}: {stage:?}");
+    }
+}
