@@ -54,7 +54,7 @@ fn cluster() -> SharedStore {
 
 /// The ledgers that are left after each of two scans.
 async fn left(keys: &SharedStore) -> Vec<Vec<i64>> {
-    let (store, mut suspects, mut left) = (Store::in_memory(&keys).0, Vec::new(), Vec::new());
+    let (store, mut suspects, mut left) = (Store::in_memory(keys).0, Vec::new(), Vec::new());
     for _ in 0..2 {
         suspects = collect([&store, &store], &Settings::default(), &suspects)
             .await
