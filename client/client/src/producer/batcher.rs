@@ -51,9 +51,10 @@ struct Partition {
     index: Option<u32>,
     /// That of the last message, and so of all in `batches`.
     transaction: Option<TransactionId>,
+    /// Follows the broker's limit at the start of each batch, since another cluster may have a lower one.
     max_batch_bytes: usize,
     next_sequence_id: u64,
-    /// Once the application has chosen an id, the later ones follow from it.
+    /// That of the last message, and so of all in `batches`.
     numbering: Numbering,
     /// The latest `Registration::sequence_id_shift`, and how much of it `next_sequence_id` includes.
     seen_shift: u64,
@@ -106,16 +107,11 @@ impl Batcher {
     }
 
     pub fn add_partition(&mut self, producer: OpenedProducer, name: TopicName) {
-        let max_message_size = lock(&producer.registration).max_message_size;
-        let max_bytes = self.batching.map_or(0, |batching| batching.max_bytes);
         self.partitions.push(Partition {
-            max_batch_bytes: (self.sink.encoder.max_batch_bytes(max_message_size)).min(max_bytes),
+            max_batch_bytes: 0,
             next_sequence_id: (self.first_sequence_id)
                 .unwrap_or(producer.last_sequence_id.map_or(0, |last| last + 1)),
-            numbering: match self.first_sequence_id {
-                Some(_) => Numbering::ByApplication,
-                None => Numbering::Automatic,
-            },
+            numbering: Numbering::Automatic,
             seen_shift: 0,
             applied_shift: 0,
             producer,
@@ -168,7 +164,13 @@ impl Batcher {
             partition.flush(sink);
             partition.transaction = transaction;
         }
-        partition.update_numbering(sink, draft.metadata.sequence_id.is_some());
+        let has_own_id = draft.metadata.sequence_id.is_some() || self.first_sequence_id.is_some();
+        partition.update_numbering(sink, has_own_id);
+        if let Some(batching) = self.batching.filter(|_| partition.messages == 0) {
+            let max_message_size = lock(&partition.producer.registration).max_message_size;
+            let limit = sink.encoder.max_batch_bytes(max_message_size);
+            partition.max_batch_bytes = limit.min(batching.max_bytes);
+        }
         let next = partition.next_sequence_id;
         let sequence_id = *draft.metadata.sequence_id.get_or_insert(next);
         // The broker drops a whole batch as a duplicate if its first message is one.
@@ -282,13 +284,15 @@ impl Partition {
     /// Call before a message is numbered. A batch has one kind of ids, without a jump.
     #[inline]
     fn update_numbering(&mut self, sink: &mut Sink, has_own_id: bool) {
-        if self.numbering != Numbering::Automatic {
-            return;
-        }
-        if has_own_id {
+        let numbering = match has_own_id {
+            true => Numbering::ByApplication,
+            false => Numbering::Automatic,
+        };
+        if self.numbering != numbering {
             self.flush(sink);
-            self.numbering = Numbering::ByApplication;
-        } else if self.applied_shift < self.seen_shift {
+            self.numbering = numbering;
+        }
+        if !has_own_id && self.applied_shift < self.seen_shift {
             self.flush(sink);
             self.next_sequence_id += self.seen_shift - self.applied_shift;
             self.applied_shift = self.seen_shift;
@@ -403,6 +407,8 @@ impl Partition {
             sequence_id_shift,
         } = lock(&self.producer.registration).clone();
         self.seen_shift = sequence_id_shift;
+        let limit = sink.encoder.max_batch_bytes(max_message_size);
+        self.max_batch_bytes = self.max_batch_bytes.min(limit);
         metadata.producer_name = Some(self.producer.name.clone());
         metadata.publish_time = Some(unix_millis(SystemTime::now()));
         metadata.schema_version = schema_version;

@@ -111,8 +111,7 @@ impl<'a> MessageBuilder<'a> {
     /// Its sequence id, below 2^63. A topic that deduplicates drops it unless the id is above all
     /// earlier ones from this producer name on its partition. By default messages are numbered
     /// consecutively, and go on above the ids that a broker has from another process of this name.
-    /// Once a message has its own id, the later ones of its partition count on from that and are never
-    /// raised, also in [another cluster](crate::Failover).
+    /// An id of its own is never raised, also in [another cluster](crate::Failover).
     pub fn sequence_id(mut self, sequence_id: u64) -> Self {
         if i64::try_from(sequence_id).is_err() {
             self.error = Some(Error::invalid("a sequence id must be below 2^63"));

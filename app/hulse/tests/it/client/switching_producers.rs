@@ -157,3 +157,39 @@ fn a_chunked_message_starts_again_in_the_other_cluster() {
         });
     }
 }
+
+#[test]
+fn messages_that_follow_one_with_its_own_id_are_not_dropped() {
+    run_with_other(async |east, west| {
+        west.deduplicate();
+        let earlier = named(&west.client, west, 1).await;
+        earlier.message("0").sequence_id(1000).send().await.unwrap();
+        earlier.close().await.unwrap();
+        let client = builder(&east.url).connect().await.unwrap();
+        let producer = named(&client, east, 1).await;
+        producer.message("0").sequence_id(5).send().await.unwrap();
+        client.switch_cluster(&west.url).await.unwrap();
+        publish(&producer, 1..20).await;
+        assert_eq!(stored(west).await, all(0..20));
+    });
+}
+
+#[test]
+fn batches_follow_the_size_limit_of_the_new_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let small = Broker::start(folder.path(), &["maxMessageSize=50000"]);
+    run_with(&[], async |east| {
+        let namespace = east.namespace.clone();
+        let west = Fixture::new(small.url.clone(), &small.web, namespace, true).await;
+        let client = builder(&east.url).connect().await.unwrap();
+        let producer = named(&client, east, 200).await;
+        client.switch_cluster(&west.url).await.unwrap();
+        for count in [1, 200] {
+            for _ in 0..count {
+                drop(producer.message(vec![b'x'; 1000]).enqueue().await.unwrap());
+            }
+            producer.flush().await.unwrap();
+        }
+        assert_eq!(west.read_all("t").await.len(), 201);
+    });
+}
