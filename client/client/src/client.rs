@@ -149,7 +149,8 @@ impl Client {
     }
 
     /// Moves all producers, consumers and readers to another cluster, as a [`Failover`] does, and makes
-    /// that the primary one. If it does not accept a connection, nothing changes.
+    /// that the primary one. If it does not accept a connection, or its topics lack partitions that the client uses,
+    /// this fails and nothing changes.
     pub async fn switch_cluster(&self, cluster: impl Into<Cluster>) -> Result<()> {
         self.0
             .selector

@@ -1,11 +1,12 @@
 //! Chooses the cluster that a client uses.
 
 use crate::driver::{self, DriverHandle, Endpoint, Settings};
-use crate::health::Health;
+use crate::health::{Health, Verdict};
 use crate::util::lock;
 use crate::{Cluster, Error, Result};
 use futures_util::future::join_all;
 use hulse_model::TopicName;
+use std::cmp::Reverse;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,25 +20,27 @@ const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// Moves a client to another cluster while its primary one is down, and back; see
 /// [`ClientBuilder::failover`](crate::ClientBuilder::failover). A cluster is up if it accepts a
 /// connection with the credentials, answers the lookup of a topic that the client uses, and the broker that it
-/// names answers too. The client's latest 16 topics take turns. A check stores nothing, so it does not notice
-/// a cluster that only lacks bookies.
+/// names answers too. The client's latest 16 topics take turns. One that refuses the topic, as for a
+/// missing namespace, is used only if no other serves it. A check stores nothing, so it does not notice a cluster
+/// that only lacks bookies.
 ///
 /// Message ids, sequence ids, exclusive access and transactions belong to one cluster, so this happens at each
 /// move, also when the broker reports that a topic has migrated:
 ///
 /// | What | In the other cluster |
 /// | --- | --- |
-/// | Messages without a receipt | Are sent again, so both clusters may have them, and after a return one may have them twice. A chunked message starts again at its first chunk. |
+/// | Messages without a receipt | Are sent again, so both clusters may have them, and after a return one may have them twice. A chunked message starts again at its first chunk. A batch or chunk above that cluster's size limit fails. |
 /// | Sequence ids | Go on above the last one that the cluster has from the producer's name, unless the application [chooses them](crate::MessageBuilder::sequence_id) |
 /// | Exclusive access | Is asked for again, but never by fencing. The producer is [fenced](crate::ErrorKind::Fenced) if another has had exclusive access since it left that cluster, or if the topic has another producer now. In the second case, `WaitForExclusive` waits instead. |
 /// | Received messages | Are [revoked](crate::ErrorKind::Revoked), and queued acks are dropped |
 /// | A subscription | Continues where that cluster has it, or is created at the oldest message, also on the partitions that staging has not taken. [Replicate its state](crate::ConsumerBuilder::replicate_subscription_state) to have fewer duplicates. |
 /// | A reader, a table view | Start again at the oldest message. Unless the topic has migrated, a view that has caught up removes the keys that it has not found again. |
-/// | An id from before | Is an error in a seek or an ack. A reader that is to start there starts at the oldest message. An id that was serialized does not tell its cluster. |
+/// | An id from another cluster | Is an error in a seek or an ack. A reader that is to start there starts at the oldest message. An id that was serialized does not tell its cluster. |
 /// | An open transaction | Cannot go on, and times out where it is. New ones are opened in the client's cluster, so call [`switch_cluster`](crate::Client::switch_cluster) after a migration. |
 ///
-/// The topics need the same partitions in all clusters. A producer or consumer that the other cluster
-/// refuses logs that and keeps trying, until it is accepted or moves on.
+/// The topics need the same partitions in all clusters. The client does not move to one in which a topic lacks a
+/// partition that it uses, or has partitions although it uses none, and logs why. A producer or consumer that the other
+/// cluster refuses logs that and keeps trying, until it is accepted or moves on. A terminated topic ends its producers.
 ///
 /// ```no_run
 /// # async fn example() -> hulse_client::Result<()> {
@@ -163,13 +166,13 @@ impl Selector {
         let primary = self.primary.lock().await.clone();
         let mut connected = primary.connect(self.settings.clone()).await;
         let is_down = match &connected {
-            Ok(driver) => self.failover.is_some() && !self.health.serves(driver, None).await,
+            Ok(driver) => self.failover.is_some() && !self.health.answers(driver).await,
             Err(error) => error.is_retryable(),
         };
         if is_down {
             for other in &self.secondaries {
                 if let Ok(driver) = other.connect(self.settings.clone()).await
-                    && self.health.serves(&driver, None).await
+                    && self.health.answers(&driver).await
                 {
                     tracing::warn!("{} is down; using {}", primary.hosts(), other.hosts());
                     (connected, *lock(&self.current)) = (Ok(driver), other.clone());
@@ -192,7 +195,6 @@ impl Selector {
 
     pub async fn switch_primary(&self, driver: &DriverHandle, cluster: Cluster) -> Result<()> {
         let target = self.candidate(cluster)?;
-        target.connect(self.settings.clone()).await?;
         let mut primary = self.primary.lock().await;
         self.switch(driver, &target).await?;
         *primary = target;
@@ -200,6 +202,9 @@ impl Selector {
     }
 
     async fn switch(&self, driver: &DriverHandle, target: &Candidate) -> Result<()> {
+        let probe = target.connect(self.settings.clone()).await?;
+        let used = driver.ask(|state, reply| reply.send(Ok(state.used_topics())));
+        self.health.check_partitions(&probe, &used.await?).await?;
         let open = driver.ask(|state, reply| reply.send(Ok(state.open_consumers())));
         let confirm = |id| driver.ask(move |state, reply| state.confirm_acks(id, reply));
         let _ = timeout(ACK_PATIENCE, join_all(open.await?.into_iter().map(confirm))).await;
@@ -209,12 +214,23 @@ impl Selector {
         (switched.await).inspect_err(|_| *lock(&self.current) = previous)
     }
 
-    async fn is_up(&self, cluster: &Candidate, topic: Option<&TopicName>) -> bool {
+    /// Switches to the first of these clusters that can take the client, if any.
+    async fn switch_to_first(&self, driver: &DriverHandle, targets: &[&Candidate]) {
+        for target in targets {
+            let Err(error) = self.switch(driver, target).await else {
+                return;
+            };
+            let hosts = target.hosts();
+            tracing::warn!("cannot switch to the cluster at {hosts}: {error}");
+        }
+    }
+
+    async fn check(&self, cluster: &Candidate, topic: Option<&TopicName>) -> Verdict {
         let mut settings = self.settings.clone();
         settings.protocol.operation_timeout = self.health.patience();
         match cluster.connect(settings).await {
-            Ok(driver) => self.health.serves(&driver, topic).await,
-            Err(_) => false,
+            Ok(driver) => self.health.check(&driver, topic).await,
+            Err(_) => Verdict::Down,
         }
     }
 
@@ -236,33 +252,37 @@ impl Selector {
                 (down_since, up_since) = (None, None);
             }
             let topic = self.health.next_topic();
-            let is_up = async |cluster: &Candidate| self.is_up(cluster, topic.as_ref()).await;
+            let check = async |cluster: &Candidate| self.check(cluster, topic.as_ref()).await;
             let return_delay = (failover.switch_back_delay).filter(|_| current.url != primary.url);
-            let (is_primary_up, is_current_up) = tokio::join!(
-                async { return_delay.is_some() && is_up(&primary).await },
-                is_up(&current)
-            );
-            let mut target = None;
-            // A topic that neither serves, as in a deleted namespace, must not prevent the return for good.
-            if let Some(delay) = return_delay.filter(|_| is_primary_up || is_current_up) {
-                target = has_lasted(&mut up_since, is_primary_up, delay).then_some(&primary);
-            }
-            if target.is_none() && has_lasted(&mut down_since, !is_current_up, failover.delay) {
-                for other in [&primary].into_iter().chain(&self.secondaries) {
-                    if target.is_none() && other.url != current.url && is_up(other).await {
-                        target = Some(other);
-                    }
+            let check_primary = async {
+                match return_delay {
+                    Some(_) => check(&primary).await,
+                    None => Verdict::Down,
                 }
+            };
+            let (of_primary, of_current) = tokio::join!(check_primary, check(&current));
+            let mut targets = Vec::new();
+            // A topic that neither serves, as in a deleted namespace, must not prevent the return for good.
+            if let Some(delay) = return_delay
+                && of_primary.max(of_current) > Verdict::Down
+                && has_lasted(&mut up_since, of_primary >= of_current, delay)
+            {
+                targets.push(&primary);
+            }
+            let is_down = of_current < Verdict::Serves;
+            if has_lasted(&mut down_since, is_down, failover.delay) {
+                let all = [&primary].into_iter().chain(&self.secondaries);
+                let others = Vec::from_iter(all.filter(|other| other.url != current.url));
+                let verdicts = join_all(others.iter().map(|other| check(other))).await;
+                let mut better = Vec::from_iter(verdicts.into_iter().zip(others));
+                better.retain(|(verdict, _)| *verdict > of_current);
+                better.sort_by_key(|(verdict, _)| Reverse(*verdict));
+                targets.extend(better.into_iter().map(|(_, other)| other));
             }
             // The application may have chosen a cluster meanwhile.
             let latest = self.primary.lock().await;
-            if let Some(target) = target.filter(|_| latest.url == primary.url)
-                && let Err(error) = self.switch(driver, target).await
-            {
-                tracing::warn!(
-                    "cannot switch to the cluster at {}: {error}",
-                    target.hosts()
-                );
+            if latest.url == primary.url {
+                self.switch_to_first(driver, &targets).await;
             }
         }
     }

@@ -19,6 +19,7 @@ use crate::util::{lock, random};
 use crate::{Error, ErrorKind, SubscriptionType};
 use acks::Outbox;
 use flow::{Promise, Waiting};
+use hulse_model::TopicName;
 use hulse_model::{ConsumerId, Instant, Position};
 use hulse_pulsar_wire::client::{ClientError, ClientRequest, Handle, Stage, Subscribe};
 use intake::Intake;
@@ -233,6 +234,11 @@ impl State {
             .map(|(id, _)| *id)
             .filter(|id| self.is_open(*id))
             .collect()
+    }
+
+    pub(super) fn consumed_topics(&self) -> impl Iterator<Item = TopicName> {
+        let slots = self.consumers.slots.values();
+        slots.flat_map(|slot| TopicName::parse(slot.partition.name.as_str()))
     }
 
     /// The broker forgets a non-durable subscription together with its last consumer.

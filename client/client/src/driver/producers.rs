@@ -5,6 +5,7 @@ use crate::message_id::Origin;
 use crate::producer::{PendingSend, Registration, Reservation};
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
+use hulse_model::TopicName;
 use hulse_model::{Instant, Position, ProducerId};
 use hulse_pulsar_wire::client::{
     ClientError, ClientRequest, ConnectionId, CreateProducer, EncodedEntry, Handle, Stage,
@@ -72,6 +73,13 @@ impl Slot {
 }
 
 impl State {
+    /// The topics and partitions of all producers and consumers, connected or not.
+    pub fn used_topics(&self) -> Vec<TopicName> {
+        let slots = self.producers.slots.values();
+        let produced = slots.flat_map(|slot| TopicName::parse(&slot.topic));
+        produced.chain(self.consumed_topics()).collect()
+    }
+
     /// `close_producer` must follow, also after a failure.
     pub fn open_producer(
         &mut self,

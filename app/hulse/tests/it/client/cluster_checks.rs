@@ -4,7 +4,8 @@ use crate::client::clusters::run_with_other;
 use crate::client::fault_proxy::FaultProxy;
 use crate::client::relay::Relay;
 use crate::client::support::*;
-use hulse_client::Failover;
+use crate::support::Broker;
+use hulse_client::{ErrorKind, Failover, Position};
 use std::sync::atomic::Ordering::SeqCst;
 
 fn failover_to(url: &str) -> Failover {
@@ -69,5 +70,43 @@ fn a_topic_that_no_cluster_serves_does_not_prevent_the_return() {
         cancel_after(1, client.producer(east.topic("broken")).create()).await;
         relay.set_down(false);
         eventually(|| client.service_url() == relay.url).await;
+    });
+}
+
+#[test]
+fn a_client_passes_over_a_cluster_that_lacks_its_namespace() {
+    let folder = tempfile::tempdir().unwrap();
+    let empty = Broker::start(folder.path(), &[]);
+    run_with_other(async |east, west| {
+        let relay = Relay::start(east).await;
+        let failover = Failover::to([&empty.url, &west.url]).check_interval(SOON);
+        let client = relay.client().failover(failover.delay(SOON));
+        let client = client.connect().await.unwrap();
+        let producer = client.producer(east.topic("t")).create().await.unwrap();
+        relay.set_down(true);
+        eventually(|| client.service_url() != relay.url).await;
+        assert_eq!(client.service_url(), west.url);
+        producer.send("0").await.unwrap();
+    });
+}
+
+#[test]
+fn a_client_does_not_move_to_a_cluster_that_lacks_its_partitions() {
+    run_with_other(async |east, west| {
+        east.partition("t", 4);
+        let client = builder(&east.url).connect().await.unwrap();
+        let producer = client.producer(east.topic("t")).create().await.unwrap();
+        let error = client.switch_cluster(&west.url).await.unwrap_err();
+        assert!(error.to_string().contains("has 0 partitions"), "{error}");
+        west.partition("t", 2);
+        let refused = client.switch_cluster(&west.url).await;
+        assert_eq!(kind(refused), ErrorKind::InvalidInput);
+        assert_eq!(client.service_url(), east.url);
+        west.topic_admin("POST", "t/partitions", "4");
+        client.switch_cluster(&west.url).await.unwrap();
+        producer.send("0").await.unwrap();
+        let reader = west.client.reader(west.topic("t"));
+        let reader = reader.start(Position::Earliest).open().await.unwrap();
+        assert_eq!(number(&reader.receive().await.unwrap()), 0);
     });
 }

@@ -179,9 +179,7 @@ fn ids_and_keys_of_one_cluster_count_for_nothing_in_another() {
 fn a_consumer_outlasts_a_cluster_that_lacks_its_topic() {
     run_with_other(async |it, other| {
         it.partition("t", 2);
-        // A client could create the partitions of a topic that has never existed.
-        other.partition("t", 2);
-        other.topic_admin("DELETE", "t/partitions", "");
+        other.admin("DELETE", &format!("namespaces/{}", other.namespace), "");
         let url = format!("http://{}", it.web);
         let client = builder(&url).connect().await.unwrap();
         let consumer = consumer(&client, &it.topic("t")).subscribe().await.unwrap();
