@@ -370,7 +370,17 @@ impl Consumer<'_> {
             self.state.doubts.on_received(place);
             if message.batch_size > Some(1) {
                 self.state.doubts.on_batch();
-                self.state.damage.on_batch();
+                for named in self.state.damage.on_batch() {
+                    let session = self.session();
+                    self.world.model(|model| {
+                        model.see_ack_in_doubt(
+                            session,
+                            &[named.id],
+                            named.sent_at,
+                            ACK_PASSES_DAMAGED,
+                        );
+                    });
+                }
             }
             if arrival.is_damaged {
                 self.note_overtaken_acks(id);
@@ -555,7 +565,10 @@ impl Consumer<'_> {
     ) {
         self.last_cumulative_ack = Some(named);
         let in_doubt = self.state.doubts.on_ack(ack, is_in_transaction);
-        let damaged = self.state.damage.on_ack(ack, named, is_in_transaction);
+        let damaged = self
+            .state
+            .damage
+            .on_ack(ack, named, sent_at, is_in_transaction);
         let session = self.session();
         self.world.model(|model| {
             model.see_ack_in_doubt(session, &in_doubt, sent_at, ACK_IN_DOUBT);

@@ -29,12 +29,21 @@ struct Damaged {
     is_processed: bool,
 }
 
+/// A damaged message that a plain ack has named before the consumer knew of any batch.
+pub struct NamedEarly {
+    pub id: MessageId,
+    pub sent_at: Duration,
+    position: Position,
+}
+
 #[derive(Default)]
 pub struct Damage {
     messages: BTreeMap<Place, Damaged>,
     /// Its cumulative acks may have left the damaged entries before this one.
     passed_to: Position,
     has_batches: bool,
+    /// Until the ack's receipt, a first batch may be on its way, which the broker has counted already.
+    named_early: Vec<NamedEarly>,
     reported: BTreeSet<Position>,
 }
 
@@ -51,8 +60,14 @@ impl Damage {
             .insert(damaged.message.delivery.place, damaged);
     }
 
-    pub fn on_batch(&mut self) {
+    /// Returns the messages that earlier acks may have left after all.
+    pub fn on_batch(&mut self) -> Vec<NamedEarly> {
         self.has_batches = true;
+        for named in &self.named_early {
+            let (ledger, entry) = named.position;
+            self.passed_to = self.passed_to.max((ledger, entry + 1));
+        }
+        std::mem::take(&mut self.named_early)
     }
 
     pub fn has_hit(&self, position: Position) -> bool {
@@ -80,6 +95,7 @@ impl Damage {
     }
 
     pub fn on_receipt(&mut self, sent_at: Duration) {
+        self.named_early.retain(|named| named.sent_at > sent_at);
         for damaged in self.messages.values_mut() {
             damaged.is_reported |= !damaged.was_interrupted && damaged.message.arrived_at < sent_at;
         }
@@ -96,6 +112,7 @@ impl Damage {
         &mut self,
         ack: &Ack,
         named: Position,
+        sent_at: Duration,
         is_in_transaction: bool,
     ) -> Vec<MessageId> {
         // A plain ack can stand for a part of the next batch, and a commit takes only whole damaged batches.
@@ -115,6 +132,13 @@ impl Damage {
             let (position, _) = delivery.place;
             if position < end && self.has_hit(position) {
                 left.push(delivery.id);
+            } else if position == named && is_whole && !is_in_transaction && self.has_hit(position)
+            {
+                self.named_early.push(NamedEarly {
+                    id: delivery.id,
+                    sent_at,
+                    position,
+                });
             }
         }
         left
