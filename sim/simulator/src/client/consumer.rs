@@ -43,6 +43,7 @@ const STALL_TIME: Duration = Duration::from_secs(3);
 
 /// An ack that awaits its receipt.
 struct SentAck {
+    is_stale: bool,
     messages: Vec<Received>,
     sent_at: Duration,
     part: Option<Part>,
@@ -427,10 +428,12 @@ impl Consumer<'_> {
         }
     }
 
-    /// A transaction's ack can wait for its coordinator, so the broker may first hear that a later copy is damaged.
+    /// A transaction's ack can wait for its coordinator, and a stale plain one for the chunk index to read around
+    /// its position. So the broker may first hear that a later copy is damaged.
     fn note_overtaken_acks(&self, damaged: MessageId) {
         for ack in self.sent_acks.values() {
-            if self.is_cumulative && ack.part.is_some() {
+            let may_wait = ack.part.is_some() || ack.is_stale && self.world.has(Switch::Chunks);
+            if self.is_cumulative && may_wait {
                 self.world.model(|model| {
                     model.see_ack_in_doubt(
                         self.session(),
@@ -546,6 +549,7 @@ impl Consumer<'_> {
                 self.state.last_request,
                 SentAck {
                     messages: ack.messages,
+                    is_stale: ack.is_stale,
                     sent_at,
                     part,
                 },
