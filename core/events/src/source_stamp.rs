@@ -80,6 +80,8 @@ pub struct LogHistory {
     pub created_ms: u64,
     /// The lowest ledger and the id of each opening that has ledgers, and last of the current one.
     pub openings: Vec<(i64, u64)>,
+    /// The current opening is the first since the metadata store was restored.
+    pub follows_restore: bool,
 }
 
 impl LogHistory {

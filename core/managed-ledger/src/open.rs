@@ -49,6 +49,8 @@ pub(crate) struct Opening {
     restarts: u32,
     /// The log was just created, so it has no cursors.
     is_new: bool,
+    /// The list had the mark of a restore.
+    follows_restore: bool,
     /// What must be unchanged when the log is created.
     preconditions: Vec<Condition>,
     cursors: Vec<SavedCursor>,
@@ -88,6 +90,7 @@ impl Opening {
             tries: 0,
             restarts: 0,
             is_new: false,
+            follows_restore: false,
             preconditions: Vec::new(),
             cursors: Vec::new(),
             buckets: Vec::new(),
@@ -354,6 +357,7 @@ impl ManagedLedger {
         cursors.sort_by(|a, b| a.name.cmp(&b.name));
         let mut buckets = std::mem::take(&mut opening.buckets);
         buckets.sort_by_key(|found| found.bucket);
+        let follows_restore = opening.follows_restore;
         self.phase = Phase::Open;
         let entry_ranges = self
             .list
@@ -393,7 +397,7 @@ impl ManagedLedger {
             messages,
             delayed,
             sealed,
-            history: Box::new(self.note_opening(now)),
+            history: Box::new(self.note_opening(now, follows_restore)),
             cursors,
             buckets,
             compacted: self.compacted_ledger().map(Box::new),
@@ -415,7 +419,7 @@ impl ManagedLedger {
     }
 
     /// Gives this opening an id that no other has, including those that a restore has lost.
-    fn note_opening(&mut self, now: Now) -> LogHistory {
+    fn note_opening(&mut self, now: Now, follows_restore: bool) -> LogHistory {
         let listed = self.list.ledgers.iter();
         let mut openings: Vec<(i64, u64)> = listed
             .filter_map(|listed| Some((listed.ledger, listed.opening_id?)))
@@ -434,6 +438,7 @@ impl ManagedLedger {
         LogHistory {
             created_ms: self.list.created_ms,
             openings,
+            follows_restore,
         }
     }
 

@@ -147,6 +147,8 @@ pub(crate) struct Dispatcher {
     sent_before_rewind: Option<Position>,
     /// The last entry that an active consumer has got in the order of the log, since the latest rewind.
     sent_in_order_to: Position,
+    /// The end of the log at the load, if that may not have read the latest state of the cursor.
+    cursor_lost_to: Option<Position>,
     /// An active consumer has got a batch since the load.
     has_sent_batches: bool,
     damaged: damaged::Damaged,
@@ -180,6 +182,7 @@ impl Dispatcher {
             rollbacks: Default::default(),
             sent_before_rewind: None,
             sent_in_order_to: Position::EARLIEST,
+            cursor_lost_to: None,
             has_sent_batches: false,
             damaged: damaged::Damaged::load(&cursor),
             ignored_index_acks: Default::default(),

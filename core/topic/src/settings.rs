@@ -141,6 +141,8 @@ pub struct TopicSettings {
     pub migrated_to: Option<ClusterUrl>,
     /// The topic keeps all data until a takeover or a restore is finished.
     pub is_held: bool,
+    /// That is because of a restore, so its cursors may be older than what consumers remember.
+    pub is_restored: bool,
     /// `acknowledgmentAtBatchIndexLevelEnabled`: messages of a batch can be acked individually.
     /// Enabled by default, as in Pulsar 4.2.
     pub batch_index_acks: bool,
@@ -330,6 +332,7 @@ impl Default for TopicSettings {
             replicated_subscriptions: ReplicatedSubscriptionSettings::default(),
             migrated_to: None,
             is_held: false,
+            is_restored: false,
             batch_index_acks: true,
             skip_unreadable_entries: false,
             read_entries_max: 100,
@@ -455,6 +458,7 @@ impl TopicSettings {
             settings.is_held = true;
             settings.suspend_expiry();
         }
+        settings.is_restored = policies.is_restored;
         // The restore may have lost a replicator's cursor, whose backlog must still be sent.
         settings.replicators.starts_at_earliest |= policies.is_restored;
         settings

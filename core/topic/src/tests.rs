@@ -41,6 +41,7 @@ mod message_policies;
 mod message_ttl;
 mod non_persistent;
 mod non_persistent_permits;
+mod older_cursors;
 mod permit_cost;
 mod publishing;
 mod random;

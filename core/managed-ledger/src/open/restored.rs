@@ -9,7 +9,7 @@ use crate::formats::offloaded_copy::{Location, ObsoleteCopy, OffloadedCopy};
 use crate::offload::strays::complete_copy;
 use crate::offload::{FoundCopy, OffloadError, OffloadReply, OffloadRequest};
 use crate::procedure::Procedure;
-use crate::state_machine::ManagedLedger;
+use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::Offload;
 use hulse_model::Now;
 
@@ -22,6 +22,9 @@ impl ManagedLedger {
         let Some(first) = compacted::ledger_in(&self.list, PROPERTY) else {
             return self.recover_ledgers(now, effects);
         };
+        if let Phase::Opening(opening) = &mut self.phase {
+            opening.follows_restore = true;
+        }
         let Some(like) = self.objects_to_list(now) else {
             compacted::set(&mut self.list, PROPERTY, None);
             return self.recover_ledgers(now, effects);

@@ -63,6 +63,13 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Now,
     ) -> Result<(), BrokerError> {
+        if kind == AckKind::Cumulative
+            && let Some(last) = ids.iter().map(|id| id.position).max()
+            && let Err(text) = self.check_against_older_cursor(sender, last, view)
+        {
+            self.totals.acks_ignored += 1;
+            return Err(broker_error(ErrorCode::NotAllowedError, text));
+        }
         let mark_delete = self.cursor().mark_delete();
         let mut first_error = None;
         let mut count = 0;

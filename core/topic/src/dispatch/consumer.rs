@@ -6,7 +6,7 @@ use super::permits::PermitCost;
 use crate::context::ClientKey;
 use hulse_events::{AddConsumer, ChunkHabits, Delivery, StoredEntry};
 use hulse_model::hash::murmur3_32;
-use hulse_model::{Instant, Now, WallTime};
+use hulse_model::{Instant, Now, Position, WallTime};
 
 /// Tells one application's consumer from others, also after a reconnect. It is stored.
 ///
@@ -46,6 +46,8 @@ pub(crate) struct Consumer {
     pub(super) chunk_habits: ChunkHabits,
     pub(super) chunk_acks: ChunkAcks,
     pub(super) connected_at: Instant,
+    /// The last entry of the log that it has got on this connection (Exclusive and Failover only).
+    pub(super) received_to: Position,
     /// Available permits. Can be negative by up to one batch or chunked message.
     pub(super) permits: i64,
     /// When the permits ran out, or the consumer connected. Only meaningful while it has none.
@@ -128,6 +130,7 @@ impl Consumer {
             chunk_habits: add.chunk_habits,
             chunk_acks: ChunkAcks::default(),
             connected_at: now.instant,
+            received_to: Position::EARLIEST,
             permits: 0,
             out_of_permits_since: now.instant,
             permits_while_blocked: 0,

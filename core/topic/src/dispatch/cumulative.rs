@@ -27,6 +27,40 @@ fn end_of(target: AckTarget<'_>, view: &TopicView<'_>) -> Option<Place> {
 }
 
 impl Dispatcher {
+    /// Call after a load that may have fallen back to an older state of the cursor.
+    pub fn on_cursor_lost(&mut self, log_end: Position) {
+        self.cursor_lost_to = Some(log_end);
+    }
+
+    /// Fails for an ack that relies on what an older state of the cursor may have forgotten.
+    ///
+    /// An ack beyond what its connection has received names a copy from before. An abort or a wrong checksum
+    /// may have returned earlier messages meanwhile, which only the latest state would leave out.
+    pub(super) fn check_against_older_cursor(
+        &self,
+        sender: ClientKey,
+        named: Position,
+        view: &TopicView<'_>,
+    ) -> Result<(), String> {
+        if self.cursor_lost_to < Some(named) {
+            return Ok(());
+        }
+        let Some(consumer) = self.consumers.find(sender) else {
+            return Ok(());
+        };
+        let first_unsent = self
+            .cursor()
+            .next_unacked(view.entry_ranges, consumer.received_to);
+        match first_unsent {
+            Some(first) if first <= named => Err(format!(
+                "Subscription '{}' was restored from an earlier state, and takes a cumulative ack of {named} \
+                 only once the consumer has received that message again",
+                self.name
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Applies a plain cumulative ack that names `named`, and of which `target` counts.
     pub(super) fn ack_cumulatively(
         &mut self,
@@ -190,6 +224,11 @@ impl Dispatcher {
                 "Transaction {} has another consumer's cumulative ack on subscription '{name}'",
                 ack.transaction.id
             ));
+        }
+        if let Some((named, _)) = ack.ids.first()
+            && let Err(text) = self.check_against_older_cursor(sender, named.position, view)
+        {
+            return conflict(text);
         }
         if let Some(sent_to) = stored::take_missing_ack(self.cursor.get_mut())
             && end <= Place::after(sent_to)

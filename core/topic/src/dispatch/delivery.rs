@@ -371,6 +371,7 @@ impl Dispatcher {
         view: &TopicView<'_>,
     ) {
         let consumer = self.consumers[at].identity;
+        self.consumers[at].received_to = self.consumers[at].received_to.max(position);
         if source == Source::Replayed {
             self.set_state(position, State::Unread, view.settings);
         }

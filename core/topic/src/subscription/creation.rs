@@ -76,7 +76,10 @@ impl Subscriptions {
         ctx: &mut Context<'_>,
     ) -> Result<Subscription, CursorError> {
         let lost = saved.lost.as_deref();
-        let mut cursor = match Cursor::restore(&saved.snapshot, &saved.deltas) {
+        let restored = Cursor::restore(&saved.snapshot, &saved.deltas);
+        let follows_restore = ledgers.history().follows_restore || ctx.config.settings.is_restored;
+        let may_have_fallen_back = follows_restore || lost.is_some() || restored.is_err();
+        let mut cursor = match restored {
             Ok(mut cursor) => {
                 if let Some(reason) = lost {
                     ctx.report(format!(
@@ -124,6 +127,10 @@ impl Subscriptions {
             CursorPersistence::restored(mark_delete),
             ctx.config.settings.dispatch_rate_of(&saved.name),
         );
+        if may_have_fallen_back {
+            let log_end = ledgers.entry_ranges().end();
+            subscription.dispatcher.on_cursor_lost(log_end);
+        }
         self.load_subscription_filter(&mut subscription, ctx);
         Ok(subscription)
     }

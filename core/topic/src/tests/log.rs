@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use hulse_events::compaction::CompactedLedger;
 use hulse_events::log::{BucketId, CursorRecord, LedgerMessages, SavedBucket, TopicExistence};
+use hulse_events::source_stamp::LogHistory;
 use hulse_events::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -46,6 +47,8 @@ pub struct MemoryLog {
     pub check_error: Option<LogError>,
     pub open_error: Option<LogError>,
     pub find_error: Option<LogError>,
+    /// The next open is the first after a restore.
+    pub is_restored: bool,
     last: Position,
     last_bucket: BucketId,
 }
@@ -87,6 +90,7 @@ impl MemoryLog {
             check_error: None,
             open_error: None,
             find_error: None,
+            is_restored: false,
             last: Position::new(0, -1),
             last_bucket: 0,
         }
@@ -303,7 +307,10 @@ impl MemoryLog {
             messages: self.messages.values().copied().collect(),
             delayed: self.delayed.clone().into_iter().collect(),
             sealed: self.sealed.clone(),
-            history: Box::default(),
+            history: Box::new(LogHistory {
+                follows_restore: std::mem::take(&mut self.is_restored),
+                ..LogHistory::default()
+            }),
             cursors: self.cursors.values().cloned().collect(),
             buckets: self.saved_buckets(),
             compacted: self.compacted.map(Box::new),
