@@ -20,6 +20,7 @@ mod compaction;
 mod dynamic;
 mod entry_metadata;
 mod error;
+mod http;
 mod kind;
 mod layers;
 mod listing;

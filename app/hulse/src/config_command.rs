@@ -32,7 +32,7 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let budgets = budgets.map(|checked| {
         let settings = &checked.settings;
         (
-            hulse_broker::budgets(settings, hulse_admin::BUDGETS),
+            hulse_broker::budgets(settings, hulse_admin::budgets(&settings.http)),
             hulse_broker::per_entity_budgets(settings),
         )
     });

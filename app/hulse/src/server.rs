@@ -70,7 +70,7 @@ pub fn block_on(serve: impl Future<Output = ExitCode>) -> ExitCode {
 
 /// Logs the memory budget of queues and caches, and warns if it exceeds the available memory.
 fn log_memory_budget(settings: &BrokerSettings) {
-    let budgets = hulse_broker::budgets(settings, hulse_admin::BUDGETS);
+    let budgets = hulse_broker::budgets(settings, hulse_admin::budgets(&settings.http));
     let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
     let Some(limit) = hulse_os_io::memory::limit() else {
         return;

@@ -6,7 +6,6 @@
 mod broker_client;
 mod cluster;
 mod forwarding;
-mod keyed_limiter;
 mod metadata;
 mod replication;
 mod shards;
@@ -21,6 +20,7 @@ pub(crate) use topic_requests::PostedMessage;
 pub(crate) use topics::Partitions;
 
 use crate::http::error::{ApiError, ApiResult};
+use crate::keyed_limiter::KeyedLimiter;
 use crate::overview::history::History;
 use crate::self_check::SelfCheck;
 use broker_client::BrokerClient;
@@ -28,7 +28,6 @@ use hulse_broker::BrokerSettings;
 use hulse_broker::authorization::AuthorizationService;
 use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient, Urls, get};
 use hulse_model::Now;
-use keyed_limiter::KeyedLimiter;
 use std::sync::Arc;
 
 /// A running broker. Cheap to clone.

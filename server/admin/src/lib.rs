@@ -14,6 +14,7 @@
 pub mod authorization;
 mod facade;
 mod http;
+mod keyed_limiter;
 mod metrics;
 pub mod overview;
 mod ownership;
@@ -26,18 +27,18 @@ mod workflows;
 
 use authorization::Authorizer;
 use facade::BrokerFacade;
-use http::limiter::{RequestLimiter, RoleLimiter};
-use hulse_broker::Budget;
+use http::limiter::RoleLimiter;
+use http::shares::Shares;
 use hulse_broker::handle::{BrokerHandle, Port};
 use hulse_gateway::Gateway;
 use metrics::MetricsManager;
 use ownership::Ownership;
-use rest::messages::{MESSAGES_BYTES_MAX, MESSAGES_MAX};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use workflows::Workflows;
 
+pub use http::shares::budgets;
 pub use http::target::Target;
 pub use policies::catalog;
 pub use policies::has_effect;
@@ -46,20 +47,6 @@ pub use rest::ephemeral::Ephemeral;
 /// How long startup waits for interrupted topic operations to complete.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The memory budgets of the HTTP server.
-pub const BUDGETS: [Budget; 2] = [
-    Budget {
-        description: "HTTP request bodies",
-        bytes: http::bodies::BODIES_BYTES_MAX,
-        key: None,
-    },
-    Budget {
-        description: "messages returned over HTTP",
-        bytes: MESSAGES_BYTES_MAX,
-        key: None,
-    },
-];
-
 /// State shared by the handlers. Cheap to clone.
 #[derive(Clone)]
 struct Api {
@@ -67,8 +54,7 @@ struct Api {
     gateway: Arc<Gateway>,
     workflows: Arc<Workflows>,
     metrics: Arc<MetricsManager>,
-    /// Limits concurrent requests that return a message.
-    message_limiter: RequestLimiter,
+    shares: Arc<Shares>,
     overview_limiter: Arc<RoleLimiter>,
     bodies: Arc<http::bodies::Bodies>,
     authorizer: Arc<dyn Authorizer>,
@@ -115,9 +101,9 @@ async fn start_api(
         gateway,
         workflows: Arc::new(Workflows::new(broker.clone())),
         ownership: ownership.unwrap_or_else(|| Arc::new(broker.clone())),
+        shares: Arc::new(Shares::new(&broker.settings().http)),
         broker,
         metrics: Arc::default(),
-        message_limiter: RequestLimiter::new(MESSAGES_MAX, "reading messages"),
         overview_limiter: Arc::new(RoleLimiter::new(
             rest::overview::REQUESTS_PER_ROLE_MAX,
             "reading the overview",

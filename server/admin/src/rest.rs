@@ -127,6 +127,7 @@ mod prelude {
     pub(super) use crate::http::error::{ApiError, ApiResult};
     pub(super) use crate::http::extract::*;
     pub(super) use crate::http::response::{Empty, JsonOrEmpty, Warned};
+    pub(super) use crate::http::response_memory::ResponseMemory;
     pub(super) use crate::http::route::Routes;
     pub(super) use crate::http::target::Target;
     pub(super) use crate::ownership::RunsOn::*;

@@ -8,7 +8,8 @@ pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
 pub use crate::counters::{Counters, get};
 pub use crate::listener::{
-    check_descriptor, configure as configure_socket, connect_in_process, serve_upgraded,
+    HTTP_RESERVED_FILES, check_descriptor, configure as configure_socket, connect_in_process,
+    http_files_max, serve_upgraded,
 };
 pub use crate::log_limiter::LogLimiter;
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};

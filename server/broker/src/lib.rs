@@ -65,7 +65,9 @@ pub use metadata::cluster_init::{
 pub use metadata::compatibility::{IncompatibleCluster, check_cluster};
 pub use replication::EdgeEndpoint;
 pub use server::{Broker, ShutdownOutcome, url};
-pub use settings::{BacklogQuotaSettings, BrokerSettings, MetricsSettings, WebSocketSettings};
+pub use settings::{
+    BacklogQuotaSettings, BrokerSettings, HttpSettings, MetricsSettings, WebSocketSettings,
+};
 pub use sockets::{BoundPort, bind};
 pub use start_error::StartError;
 pub use threads::sizing::socket_threads;

@@ -31,6 +31,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// would have to exit if the log could not open its next segment.
 const RESERVED_FILES: u64 = 512;
 
+/// The part of those that HTTP connections may use, so that a broker with too many clients can be asked why.
+pub const HTTP_RESERVED_FILES: usize = RESERVED_FILES as usize / 2;
+
 /// Limit on unsent bytes in the kernel's socket buffer.
 const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 
@@ -142,6 +145,15 @@ impl FileBudget {
 pub fn check_descriptor(fd: i32) -> Result<(), String> {
     let files = FileBudget::new(hulse_os_io::limits::open_files());
     (files.allows_connection(fd).then_some(())).ok_or_else(|| files.limit_message())
+}
+
+/// The most HTTP connections that the open file limit allows. Three quarters stay with the binary protocol.
+#[must_use]
+pub fn http_files_max() -> usize {
+    const WITHOUT_LIMIT: u64 = 1 << 20;
+    let files =
+        hulse_os_io::limits::open_files().map_or(WITHOUT_LIMIT, |max| max.min(WITHOUT_LIMIT));
+    HTTP_RESERVED_FILES.max(files as usize / 4)
 }
 
 /// Sets the options of a socket that carries messages.

@@ -240,7 +240,7 @@ impl ResourcesClient {
                 watchers.begin(session, watcher_id, request_id, namespace, watched)
             });
             if !is_registered {
-                let text = "Too many topic list watchers; poll the topic list instead";
+                let text = "Too many topic list watchers of this tenant (hulse.maxWatchedTopicPatterns); poll the topic list instead";
                 pattern = Err(BrokerError::new(ErrorCode::TooManyRequests, text));
             }
         }

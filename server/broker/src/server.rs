@@ -217,7 +217,11 @@ impl Broker {
         let recheck = move || sessions.recheck_permissions();
         let authorization =
             AuthorizationService::start(&settings.authorization, &metadata, recheck).await?;
-        let topic_watches = TopicWatchManager::start(&metadata, Arc::clone(&registry));
+        let topic_watches = TopicWatchManager::start(
+            &metadata,
+            Arc::clone(&registry),
+            settings.watched_patterns_max,
+        );
         let shard_client: Arc<ShardClient> = Arc::default();
         let mut session_settings = components::session_settings(&settings, advertised);
         let mut cluster = None;

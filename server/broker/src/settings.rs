@@ -48,6 +48,10 @@ pub struct BrokerSettings {
     pub authentication: AuthenticationSettings,
     /// Superusers, proxies, and whether permissions are enforced.
     pub authorization: AuthorizationSettings,
+    /// The limits of the HTTP server.
+    pub http: HttpSettings,
+    /// The distinct patterns that clients may watch (`hulse.maxWatchedTopicPatterns`).
+    pub watched_patterns_max: usize,
     /// The WebSocket API.
     pub websocket: WebSocketSettings,
     /// The bundles of a new namespace (`defaultNumberOfNamespaceBundles`).
@@ -238,6 +242,8 @@ impl Default for BrokerSettings {
             cluster_settings: ClusterSettings::default(),
             authentication: AuthenticationSettings::default(),
             authorization: AuthorizationSettings::default(),
+            http: HttpSettings::default(),
+            watched_patterns_max: 4000,
             websocket: WebSocketSettings::default(),
             namespace_bundles: 4,
             connections_max: 0,
@@ -289,6 +295,27 @@ impl Default for BrokerSettings {
             configuration: Vec::new(),
             dynamic: Default::default(),
             shutdown_timeout: Duration::from_secs(60),
+        }
+    }
+}
+
+/// The limits of the HTTP server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HttpSettings {
+    /// `maxHttpServerConnections`. The open file limit applies too.
+    pub connections_max: Option<usize>,
+    /// `maxConcurrentHttpRequests`. The limit of connections applies too.
+    pub requests_max: Option<usize>,
+    /// The memory for responses (`hulse.httpResponseMemoryMb`).
+    pub response_bytes_max: u64,
+}
+
+impl Default for HttpSettings {
+    fn default() -> HttpSettings {
+        HttpSettings {
+            connections_max: Some(2048),
+            requests_max: Some(1024),
+            response_bytes_max: 192 * 1024 * 1024,
         }
     }
 }

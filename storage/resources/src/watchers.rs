@@ -4,24 +4,23 @@
 //! Changes are sent in batches, so a burst of new topics costs one update per batch instead of one
 //! per topic.
 
+mod patterns;
+
 use crate::pattern::TopicPattern;
 use crate::topic_index::TopicIndex;
 use crate::topics::{is_coordinator, is_system_topic};
 use hulse_events::{SessionEvent, ToSession};
 use hulse_model::{NamespaceName, RequestId, SessionId, TopicName};
+use patterns::Patterns;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum distinct patterns watched across all clients. Each takes about 20 kB, at most 60 kB.
-pub(crate) const PATTERNS_MAX: usize = 2000;
-
 /// All watchers of persistent topics.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Watchers {
     namespaces: BTreeMap<NamespaceName, WatchedNamespace>,
     /// The namespace of each watcher, by session and watcher id.
     namespace_by_watcher: BTreeMap<(SessionId, u64), NamespaceName>,
-    /// The distinct patterns by text, with their watcher counts.
-    patterns: BTreeMap<String, (TopicPattern, usize)>,
+    patterns: Patterns,
 }
 
 #[derive(Debug, Default)]
@@ -43,8 +42,18 @@ struct Watcher {
 }
 
 impl Watchers {
+    /// Allows this many distinct patterns, each of which takes about 20 kB and at most 60 kB.
+    #[must_use]
+    pub fn new(patterns_max: usize) -> Watchers {
+        Watchers {
+            namespaces: BTreeMap::new(),
+            namespace_by_watcher: BTreeMap::new(),
+            patterns: Patterns::new(patterns_max),
+        }
+    }
+
     /// Starts or restarts a watch and begins collecting changes for it. Returns `false`, leaving no
-    /// watch, if too many patterns are already watched.
+    /// watch, if the tenant has its share of patterns already.
     pub fn begin(
         &mut self,
         session: SessionId,
@@ -54,7 +63,7 @@ impl Watchers {
         pattern: TopicPattern,
     ) -> bool {
         self.end(session, watcher_id);
-        let Some(pattern) = self.acquire_pattern(pattern) else {
+        let Some(pattern) = self.patterns.acquire(namespace.tenant(), pattern) else {
             return false;
         };
         let watcher = Watcher {
@@ -67,29 +76,6 @@ impl Watchers {
         self.namespace_by_watcher
             .insert((session, watcher_id), namespace.clone());
         true
-    }
-
-    /// Adds a reference to a pattern. `None` if the pattern limit is reached.
-    fn acquire_pattern(&mut self, pattern: TopicPattern) -> Option<TopicPattern> {
-        if let Some((shared, users)) = self.patterns.get_mut(pattern.text()) {
-            *users += 1;
-            return Some(shared.clone());
-        }
-        if self.patterns.len() >= PATTERNS_MAX {
-            return None;
-        }
-        let text = pattern.text().to_owned();
-        self.patterns.insert(text, (pattern.clone(), 1));
-        Some(pattern)
-    }
-
-    fn release_pattern(&mut self, pattern: &TopicPattern) {
-        if let Some((_, users)) = self.patterns.get_mut(pattern.text()) {
-            *users -= 1;
-            if *users == 0 {
-                self.patterns.remove(pattern.text());
-            }
-        }
     }
 
     /// Whether the topics of a watched namespace still have to be read.
@@ -174,7 +160,7 @@ impl Watchers {
             self.namespaces.remove(&namespace);
         }
         if let Some(watcher) = watcher {
-            self.release_pattern(&watcher.pattern);
+            self.patterns.release(namespace.tenant(), &watcher.pattern);
         }
     }
 

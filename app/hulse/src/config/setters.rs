@@ -24,6 +24,7 @@ pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
         super::authentication::SETTERS,
         super::authorization::SETTERS,
         super::entry_metadata::SETTERS,
+        super::http::SETTERS,
         super::offload::SETTERS,
         super::replication::SETTERS,
         super::replicated_subscriptions::SETTERS,
@@ -105,6 +106,9 @@ const SETTERS: &[(&str, Setter)] = &[
         "brokerDeleteInactivePartitionedTopicMetadataEnabled",
         |s, v| set(&mut s.deletes_inactive_partitioned, boolean(v)),
     ),
+    ("hulse.maxWatchedTopicPatterns", |s, v| {
+        set(&mut s.watched_patterns_max, number(v))
+    }),
     ("brokerMaxConnections", |s, v| {
         set(&mut s.connections_max, number(v))
     }),

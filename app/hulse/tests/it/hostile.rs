@@ -15,6 +15,7 @@ mod frames;
 mod idle_connections;
 mod limits;
 mod resources;
+mod sharing;
 mod stalled_consumers;
 mod states;
 mod unacked_limit;

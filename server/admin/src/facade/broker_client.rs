@@ -1,6 +1,6 @@
 //! The HTTP client for requests to other brokers.
 
-use super::keyed_limiter::KeyedLimiter;
+use crate::keyed_limiter::KeyedLimiter;
 use axum::body::Bytes;
 use axum::http::header::CONTENT_TYPE;
 use hulse_util::credentials::Credentials;

@@ -38,7 +38,7 @@ const BACKOFF: Backoff = Backoff::from_millis(10, 500);
 const REDIRECTS_MAX: u32 = 3;
 
 /// How many topics or brokers one request works on at a time.
-const CONCURRENCY: usize = 16;
+pub(super) const CONCURRENCY: usize = 16;
 
 /// A request from another broker.
 #[derive(Debug, Serialize, Deserialize)]

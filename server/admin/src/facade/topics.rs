@@ -1,8 +1,11 @@
 //! Runs operations on one topic, its partitions or its schemas.
 
 use super::BrokerFacade;
+use super::forwarding::CONCURRENCY;
 use super::topic_requests::{PostedMessage, TopicCall, TopicReply, TopicRequest};
 use crate::http::error::{ApiError, ApiResult};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
 use hulse_broker::handle::LastMessage;
 use hulse_events::{
     AdminOp, AdminResult, CursorRole, EntrySelector, ErrorCode, SchemaRequest, StoredEntry,
@@ -24,6 +27,28 @@ impl Partitions {
             Err(error) if self.is_partitioned && error.is_missing_topic() => Ok(None),
             result => result.map(Some),
         }
+    }
+
+    /// Reads a few partitions at a time, and hands each result to `visit` in order, so that none has to be kept.
+    /// Skips deleted partitions, and stops at the first error.
+    pub async fn visit<'a, T, F: Future<Output = ApiResult<T>>>(
+        &'a self,
+        read: impl Fn(&'a TopicName) -> F,
+        mut visit: impl FnMut(&TopicName, T) -> ApiResult<()>,
+    ) -> ApiResult<()> {
+        let (mut unread, mut reads) = (self.names.iter(), FuturesOrdered::new());
+        for name in &self.names {
+            let free = CONCURRENCY - reads.len();
+            reads.extend(unread.by_ref().take(free).map(&read));
+            if let Some(result) = reads.next().await
+                && let Some(found) = self.unless_deleted(result)?
+            {
+                visit(name, found)?;
+                // This thread also serves sockets.
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -210,6 +235,15 @@ impl BrokerFacade {
         };
         let all = self.try_each(&partitions.names, read).await?;
         Ok(all.into_iter().flatten().collect())
+    }
+
+    /// [Visits](Partitions::visit) the statistics of each partition.
+    pub async fn visit_stats(
+        &self,
+        partitions: &Partitions,
+        visit: impl FnMut(&TopicName, Box<DetailedTopicStats>) -> ApiResult<()>,
+    ) -> ApiResult<()> {
+        partitions.visit(|name| self.stats(name), visit).await
     }
 
     /// Whether a topic has producers or consumers. Does not load it.

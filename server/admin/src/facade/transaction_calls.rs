@@ -4,8 +4,8 @@
 //! The callers repeat what fails.
 
 use super::BrokerFacade;
-use super::keyed_limiter::KeyedLimiter;
 use super::topic_requests::{TopicCall, TopicReply, TopicRequest, not_ready};
+use crate::keyed_limiter::KeyedLimiter;
 use hulse_broker::handle::{RemoteCall, RemoteCalls};
 use hulse_events::transactions::{TxnReply, TxnRequest, TxnResult};
 use hulse_events::{AdminOp, AdminResult, BrokerError, ErrorCode};

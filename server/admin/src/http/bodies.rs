@@ -2,7 +2,7 @@
 //! only a part.
 
 use super::caller::principal_of;
-use super::connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, RequestGuard};
+use super::connections::{ActiveRequests, RequestGuard};
 use super::error::{ApiError, ApiResult};
 use super::limiter::{RequestLimiter, RequestPermit, RoleLimiter};
 use super::{json, origin};
@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bodies up to this size need no permit.
-const SMALL_BODY_BYTES: u32 = 64 * 1024;
+pub const SMALL_BODY_BYTES: u64 = 64 * 1024;
 
 /// Total memory for larger bodies. Further requests wait.
 const LARGE_BODIES_BYTES_MAX: u32 = 8 * 1024 * 1024;
@@ -37,9 +37,9 @@ const PARSED_BODIES_BYTES_MAX: u32 = 8 * 1024 * 1024;
 /// Limit for one parsed body. Below the total, so that it does not wait for every other request.
 const PARSED_BODY_BYTES_MAX: usize = 6 * 1024 * 1024;
 
-/// Upper bound on the memory of all request bodies.
-pub const BODIES_BYTES_MAX: u64 = (LARGE_BODIES_BYTES_MAX + PARSED_BODIES_BYTES_MAX) as u64
-    + HTTP_CONNECTIONS_MAX as u64 * SMALL_BODY_BYTES as u64;
+/// Upper bound on the memory of all request bodies, other than the small ones.
+pub const LARGE_AND_PARSED_BYTES_MAX: u64 =
+    (LARGE_BODIES_BYTES_MAX + PARSED_BODIES_BYTES_MAX) as u64;
 
 /// What is known about a caller's permissions before the body is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,12 +79,8 @@ impl Default for Bodies {
 }
 
 impl Bodies {
-    /// Returns the request with its body in memory. `standing` is called only for a large one.
-    pub async fn read(
-        &self,
-        request: Request,
-        standing: impl Fn() -> Standing,
-    ) -> ApiResult<(Request, Held)> {
+    /// Returns the request with its body in memory. `standing` matters only for a large one.
+    pub async fn read(&self, request: Request, standing: Standing) -> ApiResult<(Request, Held)> {
         let (head, body) = request.into_parts();
         let connection = head.extensions.get::<ConnectInfo<ActiveRequests>>();
         let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
@@ -101,7 +97,7 @@ impl Bodies {
                 if let Some(sender) = sender(principal_of(&head.extensions)) {
                     turn = Some(self.senders.of(&sender).acquire().await?);
                 }
-                permits = self.admit_large(standing()).await?;
+                permits = self.admit_large(standing).await?;
             }
             // Both limits are powers of two, so the capacity stays within them.
             body.reserve_exact(length.next_power_of_two() - body.len());
@@ -148,7 +144,7 @@ impl Bodies {
 }
 
 /// The clients of a proxy do not share their turns, and no role can take another's by naming it.
-fn sender(principal: Principal) -> Option<String> {
+pub fn sender(principal: Principal) -> Option<String> {
     match principal {
         Principal::Proxied { proxy, original } if proxy != original => {
             Some(format!("{proxy}\n{original}"))

@@ -1,13 +1,16 @@
-//! The HTTP connection limit, idle timeout and request read timeout. The timeouts are suspended
+//! Accepts HTTP connections within their limit, and applies the idle timeout and the request read timeout. The timeouts are suspended
 //! while a request is being handled.
 //!
 //! Each connection uses a file descriptor that binary protocol clients may need.
 
+use super::error::{ApiError, ApiResult};
+use super::fair_share::{Account, FairShare, Grant};
+use super::slots::{Eviction, Slot, Slots};
 use super::transport::Transport;
-use axum::extract::connect_info::Connected;
-use axum::serve::{IncomingStream, Listener};
-use futures_util::future::select_all;
-use hulse_broker::handle::{Admission, Port, Ticket};
+use axum::serve::Listener;
+use futures_util::FutureExt;
+use futures_util::future::{FusedFuture, select_all};
+use hulse_broker::handle::{Admission, HTTP_RESERVED_FILES, Port, Ticket, check_descriptor};
 use hulse_util::tls::PeerCertificate;
 use std::io;
 use std::net::SocketAddr;
@@ -18,14 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
-
-/// Further connections wait in the kernel's accept queue.
-pub(super) const HTTP_CONNECTIONS_MAX: usize = 256;
-
-/// The share of connections that may be unauthenticated, with TLS or authentication on.
-const UNAUTHENTICATED_MAX: usize = HTTP_CONNECTIONS_MAX / 2;
 
 /// How long a connection may go without reading or writing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +33,8 @@ const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// A listener with a connection limit.
 pub struct HttpListener {
     ports: Vec<Port>,
-    permits: Arc<Semaphore>,
+    connections_max: usize,
+    slots: Arc<Slots>,
     admission: Arc<Admission>,
     authenticates: bool,
 }
@@ -46,13 +43,14 @@ pub struct HttpListener {
 pub struct HttpConnection<Io> {
     socket: Io,
     active_requests: ActiveRequests,
+    eviction: Eviction,
     idle_timer: Pin<Box<Sleep>>,
     /// When the request now being read started to arrive.
     request_started_at: Option<Instant>,
 }
 
 /// Counts a connection's requests in progress. They suspend the idle timeout and hold the
-/// connection's permit even after the client disconnects.
+/// connection's slot even after the client disconnects.
 #[derive(Clone, Debug)]
 pub struct ActiveRequests(Arc<ConnectionState>);
 
@@ -65,11 +63,17 @@ struct ConnectionState {
     tls: Arc<OnceLock<Option<PeerCertificate>>>,
     /// Held until a request has authenticated.
     ticket: Mutex<Option<Ticket>>,
-    _permit: OwnedSemaphorePermit,
+    slot: Slot,
 }
 
 /// Keeps a request counted until dropped.
 pub struct RequestGuard(ActiveRequests);
+
+/// A request's place among the concurrent ones. Its connection is not evicted meanwhile.
+pub struct AdmittedRequest {
+    connection: ActiveRequests,
+    _grant: Grant,
+}
 
 impl ActiveRequests {
     /// The client's address.
@@ -101,10 +105,38 @@ impl ActiveRequests {
         self.0.ticket.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the connection must make room for a new one. Wakes the task when that changes.
+    /// Whether the connection must make room for a new unauthenticated one. Wakes the task when that changes.
     fn is_evicted(&self, context: &mut Context<'_>) -> bool {
         let mut ticket = self.ticket();
         (ticket.as_mut()).is_some_and(|ticket| Pin::new(ticket).poll(context).is_ready())
+    }
+
+    /// Whether a new connection waits for a slot.
+    pub fn is_slot_wanted(&self) -> bool {
+        self.0.slot.is_wanted()
+    }
+
+    /// Waits until the account may have another request in progress.
+    pub async fn admit(
+        &self,
+        requests: &Arc<FairShare>,
+        account: &Account,
+    ) -> ApiResult<AdmittedRequest> {
+        // Waiting must not count towards the idle timeout.
+        let _guard = self.begin();
+        let grant = tokio::select! {
+            biased;
+            _ = self.0.slot.eviction() => {
+                let text = "its connection was closed to make room for a new one (maxHttpServerConnections)";
+                return Err(ApiError::new(503, text));
+            }
+            grant = requests.acquire(account, 1) => grant?,
+        };
+        self.0.slot.on_admitted();
+        Ok(AdmittedRequest {
+            connection: self.clone(),
+            _grant: grant,
+        })
     }
 
     /// Marks a request as in progress.
@@ -120,85 +152,88 @@ impl Drop for RequestGuard {
     }
 }
 
-impl Connected<IncomingStream<'_, HttpListener>> for ActiveRequests {
-    fn connect_info(stream: IncomingStream<'_, HttpListener>) -> ActiveRequests {
-        stream.io().active_requests.clone()
+impl Drop for AdmittedRequest {
+    fn drop(&mut self) {
+        self.connection.0.slot.on_handled();
     }
 }
 
 impl HttpListener {
     /// Accepts on all of `ports`, which share the limits.
-    pub fn new(ports: Vec<Port>, authenticates: bool) -> HttpListener {
+    pub fn new(ports: Vec<Port>, connections_max: usize, authenticates: bool) -> HttpListener {
         HttpListener {
             ports,
-            admission: Admission::new(UNAUTHENTICATED_MAX),
+            connections_max,
+            slots: Arc::default(),
+            // With TLS or authentication on, half of the connections may be unauthenticated.
+            admission: Admission::new(connections_max.div_ceil(2)),
             authenticates,
-            permits: Arc::new(Semaphore::new(HTTP_CONNECTIONS_MAX)),
-        }
-    }
-}
-
-impl Listener for HttpListener {
-    type Io = HttpConnection<Transport>;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, SocketAddr) {
-        loop {
-            // The semaphore is never closed, so this cannot fail.
-            let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else {
-                continue;
-            };
-            // Neither port may starve the other.
-            self.ports.rotate_left(1);
-            // axum's `accept` retries on errors and backs off when file descriptors run out.
-            let accepts =
-                (self.ports.iter_mut()).map(|port| Box::pin(Listener::accept(&mut port.listener)));
-            let ((socket, address), index, others) = select_all(accepts).await;
-            drop(others);
-            let acceptor = self.ports[index].acceptor.clone();
-            let ticket = match self.authenticates || acceptor.is_some() {
-                true => Some(self.admission.admit().await),
-                false => None,
-            };
-            let mut connection = HttpConnection::new(Transport::Closed, address, permit);
-            *connection.active_requests.ticket() = ticket;
-            (connection.active_requests.0.descriptor).get_or_init(|| socket.as_raw_fd());
-            connection.socket = match acceptor {
-                None => Transport::Open(socket.into()),
-                Some(acceptor) => {
-                    let admission = Arc::clone(&self.admission);
-                    let tls = Arc::clone(&connection.active_requests.0.tls);
-                    Transport::Handshaking(Box::pin(async move {
-                        let stream = admission.accept_tls(&acceptor, socket, address).await?;
-                        tls.get_or_init(|| stream.peer_certificate().cloned());
-                        Ok(stream)
-                    }))
-                }
-            };
-            return (connection, address);
         }
     }
 
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.ports[0].address)
+    /// The next connection, once it has a slot.
+    pub async fn accept(&mut self) -> HttpConnection<Transport> {
+        // Neither port may starve the other.
+        self.ports.rotate_left(1);
+        // axum's `accept` retries on errors and backs off when file descriptors run out.
+        let accepts =
+            (self.ports.iter_mut()).map(|port| Box::pin(Listener::accept(&mut port.listener)));
+        let ((socket, address), index, others) = select_all(accepts).await;
+        drop(others);
+        let acceptor = self.ports[index].acceptor.clone();
+        let ticket = match self.authenticates || acceptor.is_some() {
+            true => Some(self.admission.admit().await),
+            false => None,
+        };
+        let slot = self.slots.admit(self.limit_for(socket.as_raw_fd())).await;
+        let mut connection = HttpConnection::new(Transport::Closed, address, slot);
+        *connection.active_requests.ticket() = ticket;
+        (connection.active_requests.0.descriptor).get_or_init(|| socket.as_raw_fd());
+        connection.socket = match acceptor {
+            None => Transport::Open(socket.into()),
+            Some(acceptor) => {
+                let admission = Arc::clone(&self.admission);
+                let tls = Arc::clone(&connection.active_requests.0.tls);
+                Transport::Handshaking(Box::pin(async move {
+                    let stream = admission.accept_tls(&acceptor, socket, address).await?;
+                    tls.get_or_init(|| stream.peer_certificate().cloned());
+                    Ok(stream)
+                }))
+            }
+        };
+        connection
+    }
+
+    /// Once only the reserved descriptors are left, a connection beyond HTTP's part of them must replace another.
+    fn limit_for(&self, descriptor: RawFd) -> usize {
+        if check_descriptor(descriptor).is_ok() {
+            return self.connections_max;
+        }
+        let open = self.slots.count();
+        self.connections_max.min(open.max(HTTP_RESERVED_FILES))
     }
 }
 
 impl<Io> HttpConnection<Io> {
-    fn new(socket: Io, peer: SocketAddr, permit: OwnedSemaphorePermit) -> HttpConnection<Io> {
+    fn new(socket: Io, peer: SocketAddr, slot: Slot) -> HttpConnection<Io> {
         HttpConnection {
             socket,
+            eviction: slot.eviction(),
             active_requests: ActiveRequests(Arc::new(ConnectionState {
                 peer,
                 descriptor: OnceLock::new(),
                 count: AtomicUsize::new(0),
                 tls: Arc::default(),
                 ticket: Mutex::default(),
-                _permit: permit,
+                slot,
             })),
             idle_timer: Box::pin(sleep(IDLE_TIMEOUT)),
             request_started_at: None,
         }
+    }
+
+    pub fn active_requests(&self) -> ActiveRequests {
+        self.active_requests.clone()
     }
 
     pub fn into_socket(self) -> Io {
@@ -224,7 +259,9 @@ impl<Io> HttpConnection<Io> {
         context: &mut Context<'_>,
         attempt: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        if self.active_requests.is_evicted(context) {
+        let has_lost_slot =
+            self.eviction.is_terminated() || self.eviction.poll_unpin(context).is_ready();
+        if has_lost_slot || self.active_requests.is_evicted(context) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         match attempt {
@@ -283,6 +320,9 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for HttpConnection<Io> {
     ) -> Poll<io::Result<usize>> {
         let attempt = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
         self.request_started_at = None;
+        if attempt.is_ready() {
+            self.active_requests.0.slot.on_written();
+        }
         self.apply_idle_timeout(context, attempt)
     }
 

@@ -20,6 +20,8 @@ pub struct Route {
     pub path: String,
     pub permission: Permission,
     pub runs_on: RunsOn,
+    /// A probe or a lookup, which must be answered when other requests have to wait.
+    pub is_urgent: bool,
     /// Only `router` calls this, after its checks.
     pub(super) handler: Arc<dyn Fn(Request, Api) -> ResponseFuture + Send + Sync>,
 }
@@ -32,6 +34,7 @@ pub struct Routes(Vec<Route>);
 pub struct Scope<'a> {
     routes: &'a mut Routes,
     prefixes: Vec<String>,
+    is_urgent: bool,
 }
 
 impl Routes {
@@ -43,6 +46,7 @@ impl Routes {
         Scope {
             routes: self,
             prefixes,
+            is_urgent: false,
         }
     }
 
@@ -52,6 +56,12 @@ impl Routes {
 }
 
 impl Scope<'_> {
+    /// Makes the routes that follow [urgent](Route::is_urgent).
+    pub fn urgent(&mut self) -> &mut Self {
+        self.is_urgent = true;
+        self
+    }
+
     /// Declares a route. A GET route also answers HEAD.
     pub fn route<T: 'static>(
         &mut self,
@@ -70,6 +80,7 @@ impl Scope<'_> {
                 path: format!("{prefix}{path}"),
                 permission,
                 runs_on,
+                is_urgent: self.is_urgent,
                 handler: handler.clone(),
             });
         }

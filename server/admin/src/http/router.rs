@@ -1,10 +1,13 @@
 //! Builds axum's router from the declared routes. Every request is authorized and checked for
 //! ownership here, before its handler runs.
 
-use super::bodies::Standing;
-use super::caller::principal_of;
+use super::bodies::{Standing, sender};
+use super::caller::{connection_of, principal_of};
+use super::connections::AdmittedRequest;
 use super::error::{ApiError, ApiResult};
+use super::fair_share::Account;
 use super::redirect;
+use super::response_memory::ResponseMemory;
 use super::route::Route;
 use super::target::Target;
 use crate::Api;
@@ -12,7 +15,7 @@ use crate::authorization::Permission;
 use crate::ownership::{Owner, RunsOn, ServiceUnit};
 use axum::extract::Request;
 use axum::http::header::ALLOW;
-use axum::http::{Method, Uri};
+use axum::http::{Extensions, Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
 use axum::{Extension, Router};
@@ -33,7 +36,9 @@ pub fn build(routes: Vec<Route>, api: &Api) -> MethodRouter {
     let (all, shared) = (Arc::clone(&routes), api.clone());
     let unmatched = move |request: Request| async move {
         let principal = principal_of(request.extensions());
-        let standing = || standing(&shared, &principal, None);
+        let standing = standing(&shared, &principal, None);
+        let account = account(&principal, standing, None, false);
+        let _admitted = admit(&shared, request.extensions(), &account).await?;
         // A client that is still sending would miss the response.
         let (request, _held) = shared.bodies.read(request, standing).await?;
         let head = request.into_parts().0;
@@ -70,13 +75,11 @@ async fn check_and_handle(
     request: Request,
 ) -> ApiResult<Response> {
     let target = Target::parse(&route.path, request.uri().path());
-    let standing = || {
-        standing(
-            &api,
-            principal,
-            Some(route.permission).zip(target.as_ref().ok()),
-        )
-    };
+    let required = Some(route.permission).zip(target.as_ref().ok());
+    let standing = standing(&api, principal, required);
+    let tenant = target.as_ref().ok().and_then(Target::tenant);
+    let account = account(principal, standing, tenant, route.is_urgent);
+    let _admitted = admit(&api, request.extensions(), &account).await?;
     let (mut request, _held) = api.bodies.read(request, standing).await?;
     let target = target?;
     let changes = api.broker.authorization().changes();
@@ -100,10 +103,44 @@ async fn check_and_handle(
         return redirect::to(&urls, over_tls, request.uri(), authoritative);
     }
     request.extensions_mut().insert(target);
-    Ok((route.handler)(request, api).await)
+    let memory = ResponseMemory::new(&api.shares.response_memory, account);
+    request.extensions_mut().insert(memory.clone());
+    let response = (route.handler)(request, api).await;
+    if route.method != Method::GET {
+        // A refusal would deny a change that has been made.
+        return Ok(response);
+    }
+    memory.hold_until_sent(response).await
 }
 
-/// Only chooses the memory for the body. The request is authorized once that has arrived.
+/// Each role has its own share. Without authentication, the tenant in the path stands in for it.
+fn account(
+    principal: &Principal,
+    standing: Standing,
+    tenant: Option<&str>,
+    is_urgent: bool,
+) -> Account {
+    let role = match principal {
+        // Any role can claim to be a proxy, and would get a share for each name that it invents.
+        Principal::Proxied { proxy, .. } if standing == Standing::Unproven => Some(proxy.clone()),
+        _ => sender(principal.clone()),
+    };
+    let is_superuser = role.is_some() && standing == Standing::Superuser;
+    let name = role.as_deref().or(tenant).unwrap_or_default();
+    // A caller's probes and lookups do not wait behind its own other requests.
+    let kind = if is_urgent { "urgent" } else { "ordinary" };
+    Account {
+        name: format!("{kind} {name}"),
+        may_use_reserve: is_urgent || is_superuser,
+    }
+}
+
+async fn admit(api: &Api, request: &Extensions, account: &Account) -> ApiResult<AdmittedRequest> {
+    let connection = connection_of(request)?;
+    connection.admit(&api.shares.requests, account).await
+}
+
+/// Only chooses the request's shares. It is authorized once its body has arrived.
 fn standing(api: &Api, principal: &Principal, required: Option<(Permission, &Target)>) -> Standing {
     use Permission::{AdminOfNamedTenant, Authenticated, Public, ReadMetrics};
     let as_superuser = api

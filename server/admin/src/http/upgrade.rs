@@ -20,7 +20,6 @@ use hulse_gateway::{Session, accept_key};
 use hulse_util::tls::Stream;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use hyper_util::server::conn::auto::upgrade::downcast;
 use std::net::SocketAddr;
 
 /// A request to leave HTTP for another protocol.
@@ -53,8 +52,10 @@ impl Upgrade {
         serve: impl FnOnce(Stream, SocketAddr) -> F + Send + 'static,
     ) -> Response {
         tokio::spawn(async move {
-            let parts =
-                downcast::<TokioIo<HttpConnection<Transport>>>(self.connection.await.ok()?).ok();
+            let upgraded = self.connection.await.ok()?;
+            let parts = upgraded
+                .downcast::<TokioIo<HttpConnection<Transport>>>()
+                .ok();
             // A client must not send before it has the response.
             let connection = parts.filter(|it| it.read_buf.is_empty())?.io.into_inner();
             if let Transport::Open(stream) = connection.into_socket() {

@@ -11,17 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
-    routes.under("/admin/brokers")
+    routes.under("/admin/brokers").urgent()
         .route(GET, "/health", Superuser, AnyBroker, health)
+        .route(GET, "/ready", Authenticated, AnyBroker, ready);
+    routes.under("/admin/v2/brokers").urgent()
+        .route(GET, "/health", Superuser, AnyBroker, health)
+        .route(GET, "/healthcheck", Superuser, AnyBroker, health)
         .route(GET, "/ready", Authenticated, AnyBroker, ready);
     routes.under("/admin/v2/brokers")
         .route(GET, "", Superuser, AnyBroker, list)
         .route(GET, "/{cluster}", Superuser, AnyBroker, list_of_cluster)
         .route(GET, "/leaderBroker", Superuser, AnyBroker, leader)
         .route(GET, "/{clusterName}/{brokerId}/ownedNamespaces", Superuser, AnyBroker, owned_bundles)
-        .route(GET, "/health", Superuser, AnyBroker, health)
-        .route(GET, "/healthcheck", Superuser, AnyBroker, health)
-        .route(GET, "/ready", Authenticated, AnyBroker, ready)
         .route(GET, "/version", Authenticated, AnyBroker, async |broker: BrokerFacade| broker.settings().version)
         .route(POST, "/shutdown", Superuser, AnyBroker, shut_down)
         .route(GET, "/backlog-quota-check", Superuser, AnyBroker, check_backlog_quotas)

@@ -82,6 +82,7 @@ pub(crate) async fn waiting(
 }
 
 async fn list(
+    memory: ResponseMemory,
     api: Api,
     caller: Caller,
     PersistentTopic(topic): PersistentTopic,
@@ -108,7 +109,9 @@ async fn list(
     let request = source.request(broker, &topics, None).await?;
     let survey = Survey::take(broker, &topics, &request).await?;
     let shares = survey.list(broker, &request, limit as usize).await?;
-    Ok(Json(Listing::read(&api, &topics, &survey, &shares).await?))
+    Ok(Json(
+        Listing::read(&api, &memory, &topics, &survey, &shares).await?,
+    ))
 }
 
 async fn redrive(

@@ -162,6 +162,7 @@ async fn faults(Process(process): Process) -> Json<Value> {
 async fn messages(
     _: Process,
     api: Api,
+    memory: ResponseMemory,
     caller: hulse_gateway::Caller,
     Query(query): Query<TopicQuery>,
 ) -> ApiResult<Response> {
@@ -174,7 +175,7 @@ async fn messages(
         Err(error) if error.is_missing_topic() => Vec::new(),
         partitions => partitions?.names,
     };
-    let _permit = api.message_limiter.acquire().await?;
+    memory.reserve_for_messages().await?;
     let json = api.gateway.messages(caller, &partitions).await?;
     Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
 }

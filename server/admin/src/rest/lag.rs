@@ -73,12 +73,16 @@ struct SubscriptionLag {
 
 async fn lag(
     broker: BrokerFacade,
+    memory: ResponseMemory,
     Topic(topic): Topic,
     Query(query): Query<LagQuery>,
 ) -> ApiResult<Json<Vec<SubscriptionLag>>> {
     let stalled_after = super::overview::stalled_after(query.stalled_after.as_deref())?;
     let subscription = query.subscription;
     let partitions = broker.partitions(&topic).await?;
+    memory
+        .reserve_for_partitions(partitions.names.len())
+        .await?;
     // Counting makes the lag exact. Missing counts are estimated, and errors surface when sampling.
     let count = |partition| broker.execute(partition, AdminOp::ComputeLag);
     drop(tokio::time::timeout(COUNT_TIMEOUT, broker.each(&partitions.names, count)).await);

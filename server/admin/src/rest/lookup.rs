@@ -9,7 +9,7 @@ use hulse_model::name::url_encode;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
-    routes.under("/lookup/v2/topic/{topic-domain}/{tenant}/{namespace}/{topic}")
+    routes.under("/lookup/v2/topic/{topic-domain}/{tenant}/{namespace}/{topic}").urgent()
         .route(GET, "", OnTopic(TopicOp::Lookup), AnyBroker, lookup)
         .route(GET, "/bundle", OnNamespace(NamespaceOp::GetBundle), AnyBroker, bundle);
 }

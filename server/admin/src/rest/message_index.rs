@@ -20,6 +20,7 @@ struct IndexQuery {
 
 async fn find(
     api: Api,
+    memory: ResponseMemory,
     PersistentTopic(topic): PersistentTopic,
     Query(query): Query<IndexQuery>,
 ) -> ApiResult<Json<MessageId>> {
@@ -33,7 +34,7 @@ async fn find(
         .map_err(|_| ApiError::new(404, format!("Invalid message index: {index}")))?;
     let reason = "GetMessageIDByIndex is not allowed on partitioned-topic";
     broker.require_non_partitioned(&topic, reason).await?;
-    let _permit = api.message_limiter.acquire().await?;
+    memory.reserve_for_messages().await?;
     let position = search(broker, &topic, index).await?;
     let position = position
         .ok_or_else(|| ApiError::new(404, format!("Message not found for index {index}")))?;

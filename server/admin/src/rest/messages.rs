@@ -5,7 +5,7 @@ mod entry;
 pub(super) use entry::batch_size;
 
 use super::prelude::*;
-use crate::http::header_case;
+use crate::http::{header_case, response_memory};
 use hulse_events::transaction_reports::EntryState;
 use hulse_events::{AdminOp, AdminResult, EntrySelector, StoredEntry};
 use hulse_model::{Position, TopicName};
@@ -21,14 +21,8 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/lastMessageId", may_peek, TopicOwner, last_message_id);
 }
 
-/// How many messages may be returned concurrently.
-pub const MESSAGES_MAX: usize = 2;
-
 /// Limit on the uncompressed size of a returned message.
-pub(super) const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
-
-/// Upper bound on the memory of all returned messages.
-pub const MESSAGES_BYTES_MAX: u64 = (MESSAGES_MAX * MESSAGE_BYTES_MAX) as u64;
+pub(super) const MESSAGE_BYTES_MAX: usize = response_memory::MESSAGE_BYTES_MAX as usize;
 
 /// Pulsar's `MessageIdImpl`.
 #[derive(Serialize)]
@@ -68,6 +62,7 @@ struct EntryQuery {
 
 async fn peek(
     api: Api,
+    memory: ResponseMemory,
     PersistentTopic(topic): PersistentTopic,
     Subscription(subscription): Subscription,
     target: Target,
@@ -75,12 +70,19 @@ async fn peek(
     let n = target.number("messagePosition")?;
     let reason = "Peek messages on a partitioned topic is not allowed";
     api.broker.require_non_partitioned(&topic, reason).await?;
-    let message = read(&api, &topic, EntrySelector::Unacked { subscription, n }).await?;
+    let message = read(
+        &api,
+        &memory,
+        &topic,
+        EntrySelector::Unacked { subscription, n },
+    )
+    .await?;
     message.ok_or_else(|| ApiError::new(404, "Message not found"))
 }
 
 async fn examine(
     api: Api,
+    memory: ResponseMemory,
     PersistentTopic(topic): PersistentTopic,
     Query(query): Query<ExamineQuery>,
 ) -> ApiResult<Response> {
@@ -98,7 +100,7 @@ async fn examine(
         let reason = "Could not examine messages due to the total message is zero";
         return Err(ApiError::new(412, reason));
     }
-    read(&api, &topic, selector).await?.ok_or_else(|| {
+    read(&api, &memory, &topic, selector).await?.ok_or_else(|| {
         let text = format!("messagePosition is out of range: {topic} has fewer than {n} messages");
         ApiError::new(412, text)
     })
@@ -106,6 +108,7 @@ async fn examine(
 
 async fn get_by_id(
     api: Api,
+    memory: ResponseMemory,
     PersistentTopic(topic): PersistentTopic,
     Query(query): Query<EntryQuery>,
     target: Target,
@@ -115,11 +118,11 @@ async fn get_by_id(
     api.broker.require_non_partitioned(&topic, reason).await?;
     let at = EntrySelector::At(position);
     let message = if query.raw.as_deref() == Some("true") {
-        let permit = api.message_limiter.acquire().await?;
+        memory.reserve_for_messages().await?;
         let stored = read_with_state(&api, &topic, at).await?;
-        stored.map(|(stored, state)| entry::raw(stored, state, permit))
+        stored.map(|(stored, state)| entry::raw(stored, state))
     } else {
-        read(&api, &topic, at).await?
+        read(&api, &memory, &topic, at).await?
     };
     message.ok_or_else(|| ApiError::new(404, "Message id not found"))
 }
@@ -152,12 +155,17 @@ async fn last_message_id(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult
 
 /// Reads an entry within the memory budget and renders it on the blocking pool, since decompression
 /// can be slow.
-async fn read(api: &Api, topic: &TopicName, at: EntrySelector) -> ApiResult<Option<Response>> {
-    let permit = api.message_limiter.acquire().await?;
+async fn read(
+    api: &Api,
+    memory: &ResponseMemory,
+    topic: &TopicName,
+    at: EntrySelector,
+) -> ApiResult<Option<Response>> {
+    memory.reserve_for_messages().await?;
     let Some((entry, state)) = read_with_state(api, topic, at).await? else {
         return Ok(None);
     };
-    let rendered = tokio::task::spawn_blocking(move || entry::render(&entry, state, permit)).await;
+    let rendered = tokio::task::spawn_blocking(move || entry::render(&entry, state)).await;
     let failed = |error| ApiError::new(500, format!("cannot render the entry: {error}"));
     let (mut response, names) = rendered.map_err(failed)??;
     *response.extensions_mut() = header_case::extensions(names).await;

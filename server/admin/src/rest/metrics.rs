@@ -1,7 +1,9 @@
 //! The Prometheus endpoint.
 
 use super::prelude::*;
+use crate::http::response_memory::Streamed;
 use crate::metrics::gzip::{self, GzipText};
+use axum::Extension;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, VARY};
@@ -23,5 +25,5 @@ async fn scrape(api: Api, headers: HeaderMap) -> ApiResult<Response> {
         let body = Body::new(GzipText::new(text));
         return Ok((common, [(CONTENT_ENCODING, "gzip")], body).into_response());
     }
-    Ok((common, Body::new(text)).into_response())
+    Ok((common, Extension(Streamed), Body::new(text)).into_response())
 }

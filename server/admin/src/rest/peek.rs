@@ -33,6 +33,7 @@ struct PeekQuery {
 
 async fn peek(
     api: Api,
+    memory: ResponseMemory,
     PersistentTopic(topic): PersistentTopic,
     target: Target,
     Query(query): Query<PeekQuery>,
@@ -60,7 +61,7 @@ async fn peek(
         let text = format!("Subscription {name} not found for topic {topic}");
         return Err(ApiError::new(404, text));
     }
-    let _permit = api.message_limiter.acquire().await?;
+    memory.reserve_for_messages().await?;
     let mut page = Page::new(MESSAGE_BYTES_MAX);
     let mut labels = Vec::new();
     while page.has_room(count)

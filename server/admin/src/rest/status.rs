@@ -5,7 +5,7 @@ use super::prelude::*;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
-    routes.under("/status.html")
+    routes.under("/status.html").urgent()
         .route(GET, "", Public, AnyBroker, status);
 }
 

@@ -7,6 +7,7 @@ use super::subscription_cursors::ResetCursorData;
 use hulse_entry_filter::{Filter, PROPERTY};
 use hulse_events::{AdminOp, AdminResult, ErrorCode, SeekTarget};
 use hulse_model::{Position, TopicName};
+use hulse_shard::DetailedTopicStats;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[rustfmt::skip]
@@ -44,12 +45,15 @@ struct PartitionSubscription {
 
 async fn list(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<BTreeSet<String>>> {
     let partitions = broker.partitions(&topic).await?;
-    let all = broker
-        .map_stats(&partitions, |found| found.stats.subscriptions)
-        .await?;
-    let subscriptions = all.into_iter().flat_map(|(_, subscriptions)| subscriptions);
-    let subscriptions = subscriptions.filter(|one| one.role().is_listed());
-    Ok(Json(subscriptions.map(|one| one.name).collect()))
+    let mut names = BTreeSet::new();
+    let add = |_: &TopicName, found: Box<DetailedTopicStats>| {
+        let subscriptions = found.stats.subscriptions.into_iter();
+        let listed = subscriptions.filter(|one| one.role().is_listed());
+        names.extend(listed.map(|one| one.name));
+        Ok(())
+    };
+    broker.visit_stats(&partitions, add).await?;
+    Ok(Json(names))
 }
 
 async fn create(

@@ -2,21 +2,16 @@
 //! tracked and are omitted.
 
 use super::prelude::*;
-use hulse_model::TopicName;
+use crate::http::partitions_json::PartitionsJson;
 use hulse_model::name::url_encode;
 use hulse_shard::DetailedTopicStats;
+use serde_json::Map;
 use std::collections::BTreeMap;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under(TOPIC)
         .route(GET, "/internal-info", OnTopic(TopicOp::GetStats), TopicOwner, internal_info);
-}
-
-#[derive(Serialize)]
-struct PartitionedManagedLedgerInfo {
-    version: i64,
-    partitions: BTreeMap<TopicName, ManagedLedgerInfo>,
 }
 
 #[derive(Serialize)]
@@ -61,23 +56,21 @@ struct PositionInfo {
 
 async fn internal_info(
     broker: BrokerFacade,
+    memory: ResponseMemory,
     PersistentTopic(topic): PersistentTopic,
 ) -> ApiResult<Response> {
     let partitions = broker.partitions(&topic).await?;
     if !partitions.is_partitioned {
         return Ok(Json(describe(&*broker.stats(&topic).await?)).into_response());
     }
-    let described = broker
-        .map_stats(&partitions, |stats| describe(&stats))
+    memory
+        .reserve_for_partitions(partitions.names.len())
         .await?;
-    let all = PartitionedManagedLedgerInfo {
-        version: 0,
-        partitions: described
-            .into_iter()
-            .map(|(name, info)| (name.clone(), info))
-            .collect(),
-    };
-    Ok(Json(all).into_response())
+    let mut json = PartitionsJson::new(&memory);
+    broker
+        .visit_stats(&partitions, |name, stats| json.add(name, &describe(&stats)))
+        .await?;
+    json.into_response(Map::from_iter([("version".to_owned(), 0.into())]))
 }
 
 fn describe(DetailedTopicStats { stats, log, .. }: &DetailedTopicStats) -> ManagedLedgerInfo {

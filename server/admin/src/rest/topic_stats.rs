@@ -2,16 +2,15 @@
 
 use super::prelude::*;
 use super::subscription_cursors::ResetCursorData;
-use crate::facade::{PartitionedTopicMetadata, Partitions};
+use crate::facade::Partitions;
+use crate::http::partitions_json::PartitionsJson;
 use crate::stats::bytes_after;
 use crate::stats::internal::InternalStatsJson;
 use crate::stats::partitioned::AggregatedStats;
 use crate::stats::topic_stats::TopicStatsJson;
-use futures_util::FutureExt;
 use hulse_model::{Domain, Position, TopicName};
 use hulse_topic::SubscriptionStats;
-use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use serde_json::{Map, json};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -38,12 +37,6 @@ struct StatsQuery {
     per_partition: Option<Flag>,
 }
 
-#[derive(Serialize)]
-struct PartitionedInternalStats {
-    metadata: PartitionedTopicMetadata,
-    partitions: BTreeMap<TopicName, InternalStatsJson>,
-}
-
 async fn stats(
     broker: BrokerFacade,
     Topic(topic): Topic,
@@ -62,46 +55,46 @@ async fn internal_stats(
 
 async fn partitioned_stats(
     broker: BrokerFacade,
+    memory: ResponseMemory,
     Topic(topic): Topic,
     Query(query): Query<StatsQuery>,
-) -> ApiResult<Json<Value>> {
+) -> ApiResult<Response> {
     refuse_partition(&topic)?;
     let partitions = require_partitioned(&broker, &topic).await?;
+    let count = partitions.names.len();
+    memory.reserve_for_partitions(count).await?;
     let mut sum = AggregatedStats::default();
-    let mut per_partition = Map::new();
-    let read = |name| stats_of(&broker, name, &query).map(|it| partitions.unless_deleted(it));
-    let all = broker.try_each(&partitions.names, read).await?;
-    for (partition, stats) in partitions.names.iter().zip(all) {
-        let Some(stats) = stats else { continue };
+    let mut per_partition = PartitionsJson::new(&memory);
+    let read = |name| stats_of(&broker, name, &query);
+    let add = |name: &TopicName, stats: TopicStatsJson| {
         let stats = json!(stats);
         sum.add(&stats);
         if query.per_partition.is_none_or(Flag::is_true) {
-            per_partition.insert(partition.to_string(), stats);
+            per_partition.add(name, &stats)?;
         }
-    }
-    let count = partitions.names.len();
+        Ok(())
+    };
+    partitions.visit(read, add).await?;
     let metadata = broker.partitioned_metadata(&topic, count).await;
-    Ok(Json(sum.into_json(json!(metadata), per_partition)))
+    per_partition.into_response(sum.into_fields(json!(metadata)))
 }
 
 async fn partitioned_internal_stats(
     broker: BrokerFacade,
+    memory: ResponseMemory,
     Topic(topic): Topic,
-) -> ApiResult<Json<PartitionedInternalStats>> {
+) -> ApiResult<Response> {
     let partitions = require_partitioned(&broker, &topic).await?;
-    let all = broker
-        .map_stats(&partitions, |stats| {
-            InternalStatsJson::new(&stats, topic.domain())
+    let count = partitions.names.len();
+    memory.reserve_for_partitions(count).await?;
+    let mut per_partition = PartitionsJson::new(&memory);
+    broker
+        .visit_stats(&partitions, |name, stats| {
+            per_partition.add(name, &InternalStatsJson::new(&stats, topic.domain()))
         })
         .await?;
-    let count = partitions.names.len();
-    Ok(Json(PartitionedInternalStats {
-        metadata: broker.partitioned_metadata(&topic, count).await,
-        partitions: all
-            .into_iter()
-            .map(|(name, stats)| (name.clone(), stats))
-            .collect(),
-    }))
+    let metadata = broker.partitioned_metadata(&topic, count).await;
+    per_partition.into_response(Map::from_iter([("metadata".to_owned(), json!(metadata))]))
 }
 
 async fn backlog_size(

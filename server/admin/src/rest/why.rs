@@ -34,6 +34,7 @@ struct Reason {
 
 async fn why(
     broker: BrokerFacade,
+    memory: ResponseMemory,
     Topic(topic): Topic,
     Query(query): Query<WhyQuery>,
 ) -> ApiResult<Json<Vec<Reason>>> {
@@ -51,6 +52,7 @@ async fn why(
         None if count == 0 => vec![topic.clone()],
         None => topic.partitions(count).collect(),
     };
+    memory.reserve_for_partitions(partitions.len()).await?;
     let op = AdminOp::Explain {
         subscription: query.subscription,
         message: message.map(|requested| (requested.position, requested.index)),

@@ -23,12 +23,10 @@ impl AggregatedStats {
         }
     }
 
-    /// Builds the response.
-    pub fn into_json(mut self, metadata: Value, per_partition: Map<String, Value>) -> Value {
+    /// The fields of the response, other than `partitions`.
+    pub fn into_fields(mut self, metadata: Value) -> Map<String, Value> {
         self.fields.insert("metadata".to_owned(), metadata);
         self.fields
-            .insert("partitions".to_owned(), Value::Object(per_partition));
-        Value::Object(self.fields)
     }
 }
 

@@ -47,11 +47,12 @@ impl TopicWatchManager {
     pub fn start(
         metadata: &MetadataClient,
         registry: Arc<SessionRegistry>,
+        patterns_max: usize,
     ) -> Arc<TopicWatchManager> {
         let manager = Arc::new(TopicWatchManager {
             metadata: metadata.clone(),
             followed: Mutex::default(),
-            watchers: Mutex::default(),
+            watchers: Mutex::new(Watchers::new(patterns_max)),
             has_watchers: AtomicBool::new(false),
             feed: ChangeFeed::default(),
         });

@@ -1,11 +1,11 @@
 use crate::Watchers;
 use crate::pattern::TopicPattern;
-use crate::watchers::PATTERNS_MAX;
 use hulse_events::{SessionEvent, ToSession};
 use hulse_model::paths::topic_of_log;
 use hulse_model::{NamespaceName, SessionId, TopicName};
 use hulse_pulsar_wire::topics_hash::topics_hash;
 
+const PATTERNS_MAX: usize = 100;
 const SESSION: SessionId = SessionId(1);
 
 fn namespace() -> NamespaceName {
@@ -27,7 +27,7 @@ fn pattern(text: &str) -> TopicPattern {
 
 /// A watcher 5 of `public/default/a.*` in a namespace with a1 and b1.
 fn watched() -> Watchers {
-    let mut watchers = Watchers::default();
+    let mut watchers = Watchers::new(PATTERNS_MAX);
     watchers.begin(SESSION, 5, 10, &namespace(), pattern("public/default/a.*"));
     watchers.on_listed(SESSION, 5, 10, names(&["a1", "b1"]));
     assert_eq!(initial_list(&mut watchers, 5, 10), Some(names(&["a1"])));
@@ -81,7 +81,7 @@ fn no_update_without_a_net_change() {
 
 #[test]
 fn the_initial_list_includes_concurrent_changes() {
-    let mut watchers = Watchers::default();
+    let mut watchers = Watchers::new(PATTERNS_MAX);
     watchers.begin(SESSION, 5, 10, &namespace(), TopicPattern::any());
     assert!(watchers.needs_list(&namespace()));
     watchers.on_topic_changed(&topic("new"), true);
@@ -107,7 +107,7 @@ fn a_second_list_does_not_undo_changes() {
 
 #[test]
 fn a_list_for_an_ended_watch_is_ignored() {
-    let mut watchers = Watchers::default();
+    let mut watchers = Watchers::new(PATTERNS_MAX);
     watchers.begin(SESSION, 5, 10, &namespace(), TopicPattern::any());
     watchers.end(SESSION, 5);
     // Without a watcher, this change is not recorded.
@@ -183,12 +183,12 @@ fn ended_watches_leave_no_state() {
 }
 
 #[test]
-fn distinct_patterns_are_limited() {
-    let mut watchers = Watchers::default();
+fn a_tenant_gets_half_of_the_distinct_patterns() {
+    let mut watchers = Watchers::new(PATTERNS_MAX);
     let begin = |watchers: &mut Watchers, watcher_id: u64, text: &str| {
         watchers.begin(SESSION, watcher_id, 1, &namespace(), pattern(text))
     };
-    for id in 0..PATTERNS_MAX as u64 {
+    for id in 0..PATTERNS_MAX as u64 / 2 {
         assert!(begin(&mut watchers, id, &id.to_string()));
     }
     assert!(!begin(&mut watchers, 9_999, "new"));

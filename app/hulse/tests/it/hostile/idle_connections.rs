@@ -15,7 +15,7 @@ const OWN_FILES: u64 = 500;
 const BYTES_PER_CONNECTION: u64 = 12 * 1024;
 
 /// Raises the open file limit and returns how many connections fit in it.
-fn connection_count() -> u64 {
+pub fn connection_count() -> u64 {
     let mut limit = getrlimit(Resource::Nofile);
     let usual = limit.current;
     limit.current = limit.maximum;

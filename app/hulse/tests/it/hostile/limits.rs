@@ -16,7 +16,7 @@ use std::time::Instant;
 const TOPICS: &str = "persistent/public/default";
 
 /// Runs a test, during which the broker's peak memory must grow by less than `growth_max`.
-fn within(growth_max: u64, settings: &[&str], test: impl FnOnce(&Broker)) {
+pub fn within(growth_max: u64, settings: &[&str], test: impl FnOnce(&Broker)) {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), settings);
     let before = peak_of_data(&broker);
@@ -223,7 +223,7 @@ fn the_binary_protocol() {
                 is_taken
             );
         }
-        // The second connection reaches the broker's limit of patterns.
+        // The second connection reaches the tenant's share of patterns.
         let mut peers = [(); 3].map(|()| Peer::connected(broker));
         for (first, peer) in (0..).step_by(1000).zip(&mut peers) {
             for id in first..=first + 1000 {

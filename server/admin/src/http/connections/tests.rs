@@ -6,10 +6,10 @@ const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr
 
 #[tokio::test(start_paused = true)]
 async fn only_idle_connections_time_out() {
-    let permits = Arc::new(Semaphore::new(1));
-    let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
+    let slots = Arc::new(Slots::default());
+    let slot = slots.admit(1).await;
     let (ours, mut theirs) = duplex(64);
-    let mut connection = HttpConnection::new(ours, PEER, permit);
+    let mut connection = HttpConnection::new(ours, PEER, slot);
     for _ in 0..3 {
         tokio::time::advance(IDLE_TIMEOUT - Duration::from_secs(1)).await;
         theirs.write_all(b"x").await.unwrap();
@@ -18,17 +18,17 @@ async fn only_idle_connections_time_out() {
     }
     let silent = connection.read_u8().await.unwrap_err();
     assert_eq!(silent.kind(), io::ErrorKind::TimedOut);
-    assert_eq!(permits.available_permits(), 0);
+    assert_eq!(slots.count(), 1);
     drop(connection);
-    assert_eq!(permits.available_permits(), 1);
+    assert_eq!(slots.count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn trickled_request_times_out() {
-    let permits = Arc::new(Semaphore::new(1));
-    let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
+    let slots = Arc::new(Slots::default());
+    let slot = slots.admit(1).await;
     let (ours, mut theirs) = duplex(64);
-    let mut connection = HttpConnection::new(ours, PEER, permit);
+    let mut connection = HttpConnection::new(ours, PEER, slot);
     let mut bytes = 0;
     let closed = loop {
         tokio::time::advance(IDLE_TIMEOUT - Duration::from_secs(1)).await;
@@ -42,22 +42,18 @@ async fn trickled_request_times_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn active_request_suspends_idle_timeout_and_holds_permit() {
-    let permits = Arc::new(Semaphore::new(1));
-    let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
+async fn active_request_suspends_idle_timeout_and_holds_slot() {
+    let slots = Arc::new(Slots::default());
+    let slot = slots.admit(1).await;
     let (ours, _theirs) = duplex(64);
-    let mut connection = HttpConnection::new(ours, PEER, permit);
+    let mut connection = HttpConnection::new(ours, PEER, slot);
     let guard = connection.active_requests.begin();
     let waited = tokio::time::timeout(3 * IDLE_TIMEOUT, connection.read_u8()).await;
     assert!(waited.is_err(), "the connection must stay open");
     drop(connection);
-    assert_eq!(
-        permits.available_permits(),
-        0,
-        "the request is still in progress"
-    );
+    assert_eq!(slots.count(), 1, "the request is still in progress");
     drop(guard);
-    assert_eq!(permits.available_permits(), 1);
+    assert_eq!(slots.count(), 0);
 }
 
 async fn listener(authenticates: bool) -> HttpListener {
@@ -67,18 +63,18 @@ async fn listener(authenticates: bool) -> HttpListener {
         listener,
         acceptor: None,
     };
-    HttpListener::new(vec![port], authenticates)
+    HttpListener::new(vec![port], 10, authenticates)
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_an_unauthenticated_connection_makes_room_for_a_new_one() {
     let mut listener = listener(true).await;
     listener.admission = Admission::new(1);
-    let address = listener.local_addr().unwrap();
+    let address = listener.ports[0].address;
     let mut clients = [(); 3].map(|()| std::net::TcpStream::connect(address).unwrap());
-    let (mut known, _) = listener.accept().await;
+    let mut known = listener.accept().await;
     known.active_requests.mark_authenticated();
-    let (mut unknown, _) = listener.accept().await;
+    let mut unknown = listener.accept().await;
     let _newest = listener.accept().await;
     let closed = unknown.read_u8().await.unwrap_err();
     assert_eq!(closed.kind(), io::ErrorKind::ConnectionAborted);
@@ -90,15 +86,15 @@ async fn only_an_unauthenticated_connection_makes_room_for_a_new_one() {
 #[tokio::test]
 async fn accept_waits_at_the_connection_limit() {
     let mut http_listener = listener(false).await;
-    http_listener.permits = Arc::new(Semaphore::new(1));
-    let address = http_listener.local_addr().unwrap();
+    http_listener.connections_max = 1;
+    let address = http_listener.ports[0].address;
     let _clients = [
         TcpStream::connect(address).await.unwrap(),
         TcpStream::connect(address).await.unwrap(),
     ];
-    let (first, _) = Listener::accept(&mut http_listener).await;
+    let first = http_listener.accept().await;
     {
-        let second = Listener::accept(&mut http_listener);
+        let second = http_listener.accept();
         tokio::pin!(second);
         let polled = std::future::poll_fn(|context| Poll::Ready(second.as_mut().poll(context)));
         assert!(polled.await.is_pending());

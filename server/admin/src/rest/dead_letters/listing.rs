@@ -4,6 +4,7 @@ use super::shares::{Share, Survey};
 use super::source::DeadLetterTopics;
 use crate::Api;
 use crate::http::error::{ApiError, ApiResult};
+use crate::http::response_memory::ResponseMemory;
 use crate::rest::messages::MESSAGE_BYTES_MAX;
 use hulse_console::Page;
 use hulse_events::{EntrySelector, StoredEntry};
@@ -42,13 +43,14 @@ struct DeadLetter {
 impl Listing {
     pub async fn read(
         api: &Api,
+        memory: &ResponseMemory,
         topics: &DeadLetterTopics,
         survey: &Survey,
         shares: &[Share],
     ) -> ApiResult<Listing> {
         let mut messages = Vec::new();
         for share in shares {
-            let _permit = api.message_limiter.acquire().await?;
+            memory.reserve_for_messages().await?;
             for of_entry in share.listed.chunk_by(|one, next| one.0 == next.0) {
                 let selector = EntrySelector::At(of_entry[0].0);
                 // It may have been deleted meanwhile.

@@ -2,7 +2,6 @@
 
 use super::MESSAGE_BYTES_MAX;
 use crate::http::error::{ApiError, ApiResult};
-use crate::http::limiter::RequestPermit;
 use crate::http::response::header_value;
 use crate::stats::format_timestamp;
 use axum::body::Bytes;
@@ -21,31 +20,10 @@ use serde_json::{Map, Value};
 
 type Headers = Vec<(&'static str, String)>;
 
-/// A payload that holds its permit until it is sent.
-struct GuardedBytes {
-    bytes: Bytes,
-    _permit: RequestPermit,
-}
-
-impl AsRef<[u8]> for GuardedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 /// Returns the entry as it is stored. Headers cannot carry every key and name.
-pub(super) fn raw(entry: StoredEntry, state: EntryState, permit: RequestPermit) -> Response {
-    let guarded = GuardedBytes {
-        bytes: entry.body,
-        _permit: permit,
-    };
+pub(super) fn raw(entry: StoredEntry, state: EntryState) -> Response {
     let state = state.label().map(|label| [("x-hulse-txn-state", label)]);
-    (
-        [("x-hulse-entry", "raw")],
-        state,
-        Bytes::from_owner(guarded),
-    )
-        .into_response()
+    ([("x-hulse-entry", "raw")], state, entry.body).into_response()
 }
 
 /// Returns the response and the exact spelling of its header names. Decompresses the payload unless
@@ -53,7 +31,6 @@ pub(super) fn raw(entry: StoredEntry, state: EntryState, permit: RequestPermit) 
 pub(super) fn render(
     entry: &StoredEntry,
     state: EntryState,
-    permit: RequestPermit,
 ) -> ApiResult<(Response, Vec<&'static str>)> {
     let read = EntryHeaders::parse(&entry.body).map_err(|error| error.to_string());
     let read = read.and_then(|headers| {
@@ -69,11 +46,7 @@ pub(super) fn render(
         let text = format!("cannot return the entry at {}: {error}", entry.position);
         ApiError::new(500, text)
     })?;
-    let guarded = GuardedBytes {
-        bytes,
-        _permit: permit,
-    };
-    let mut response = Bytes::from_owner(guarded).into_response();
+    let mut response = bytes.into_response();
     let mut names = Vec::new();
     for (name, value) in headers_of(entry, state, entry.body.len() - metadata_bytes, &metadata) {
         // Skip producer-supplied values that are not valid in a header.

@@ -1,10 +1,10 @@
 use super::AggregatedStats;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 fn sum(parts: &[Value]) -> Value {
     let mut sum = AggregatedStats::default();
     parts.iter().for_each(|part| sum.add(part));
-    sum.into_json(Value::Null, Map::new())
+    sum.into_fields(Value::Null).into()
 }
 
 #[test]

@@ -65,7 +65,7 @@ async fn a_change_is_queued_before_its_writer_returns() {
     store.write(NAMESPACE, Some(TTL_7));
     let (feed, inbox) = start(&metadata).await;
     queued(&inbox);
-    let watchers = TopicWatchManager::start(&metadata, Arc::default());
+    let watchers = TopicWatchManager::start(&metadata, Arc::default(), 10);
     let resources = ResourcesClient::new(metadata, feed, watchers);
     let delete = hulse_metadata_store::MetadataRequest::Delete {
         op_id: 0,

@@ -16,7 +16,7 @@ async fn watch() -> (Arc<TestStore>, Mailbox) {
     store.write(OLD, Some(""));
     let registry = Arc::new(SessionRegistry::default());
     let (session, mut mailbox) = registry.register_internal();
-    let manager = TopicWatchManager::start(&metadata, Arc::clone(&registry));
+    let manager = TopicWatchManager::start(&metadata, Arc::clone(&registry), 10);
     let namespace = NamespaceName::parse("t/n").unwrap();
     manager.follow(&namespace);
     manager.update(|watchers| {
@@ -75,7 +75,7 @@ async fn failed_reads_are_repeated() {
 #[tokio::test]
 async fn the_store_reports_only_followed_namespaces_until_those_are_too_many() {
     let (store, metadata) = TestStore::start();
-    let manager = TopicWatchManager::start(&metadata, Arc::default());
+    let manager = TopicWatchManager::start(&metadata, Arc::default(), 10);
     manager
         .has_watchers
         .store(true, std::sync::atomic::Ordering::Release);

@@ -24,9 +24,7 @@ fn headers_are_readable_by_java_clients() {
         },
         body: encode_entry(&metadata, b"x"),
     };
-    let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
-    let permit = permits.try_acquire_owned().unwrap();
-    let (response, _) = render(&entry, Default::default(), permit).unwrap();
+    let (response, _) = render(&entry, Default::default()).unwrap();
     let header = |name| response.headers().get(name).unwrap().as_bytes();
     assert_eq!(header("x-pulsar-producer-name"), b"zo\xeb");
     assert_eq!(header("x-pulsar-partition-key"), b"?");

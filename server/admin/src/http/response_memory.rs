@@ -1,0 +1,153 @@
+//! The memory that a request holds for building its response, and until that is sent.
+//!
+//! It has three parts, so that peeks that wait for a bookie delay no report, and neither refuses a finished response.
+
+use super::error::{ApiError, ApiResult};
+use super::fair_share::{Account, FairShare, Grant};
+use crate::Api;
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::response::Response;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The most that a request reserves for a message.
+pub const MESSAGE_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// An estimate of what a report keeps for each partition, and the most that it reserves.
+const BYTES_PER_PARTITION: u64 = 8 * 1024;
+const REPORT_BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+/// A response up to this size counts as part of its connection's buffer.
+const SMALL_RESPONSE_BYTES: u64 = 16 * 1024;
+
+/// The memory for all responses.
+pub struct ResponseBudget {
+    messages: Arc<FairShare>,
+    reports: Arc<FairShare>,
+    unsent: Arc<FairShare>,
+}
+
+/// One request's part of that. Clones share it.
+#[derive(Clone)]
+pub struct ResponseMemory {
+    budget: Arc<ResponseBudget>,
+    account: Account,
+    /// What the handler has reserved for its work.
+    reservation: Arc<Mutex<Option<Grant>>>,
+}
+
+/// Marks a response whose body is produced while it is sent, and accounts for its own memory.
+#[derive(Clone, Copy)]
+pub struct Streamed;
+
+/// A body's bytes, which keep their memory reserved until hyper has written them.
+struct ReservedBytes {
+    bytes: Bytes,
+    _grant: Grant,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl ResponseBudget {
+    pub fn new(bytes: u64) -> ResponseBudget {
+        let (messages, reports, unsent) = (bytes / 2, bytes / 6, bytes / 3);
+        ResponseBudget {
+            messages: FairShare::new(
+                messages,
+                MESSAGE_BYTES_MAX,
+                "the memory for reading messages (hulse.httpResponseMemoryMb)",
+            ),
+            reports: FairShare::new(
+                reports,
+                REPORT_BYTES_MAX,
+                "the memory for reports over partitions (hulse.httpResponseMemoryMb)",
+            ),
+            unsent: FairShare::new(
+                unsent,
+                unsent / 8,
+                "the memory for unsent responses (hulse.httpResponseMemoryMb)",
+            ),
+        }
+    }
+}
+
+impl ResponseMemory {
+    pub fn new(budget: &Arc<ResponseBudget>, account: Account) -> ResponseMemory {
+        ResponseMemory {
+            budget: Arc::clone(budget),
+            account,
+            reservation: Arc::default(),
+        }
+    }
+
+    /// Waits for the memory to read and decompress one entry at a time.
+    pub async fn reserve_for_messages(&self) -> ApiResult<()> {
+        self.reserve(&self.budget.messages, MESSAGE_BYTES_MAX).await
+    }
+
+    /// Waits for the memory to collect a report from this many partitions.
+    pub async fn reserve_for_partitions(&self, count: usize) -> ApiResult<()> {
+        let bytes = BYTES_PER_PARTITION.saturating_mul(count as u64);
+        self.reserve(&self.budget.reports, bytes.min(REPORT_BYTES_MAX))
+            .await
+    }
+
+    async fn reserve(&self, resource: &Arc<FairShare>, bytes: u64) -> ApiResult<()> {
+        // A request that waited while holding an earlier reservation could wait for itself.
+        *self.reservation() = None;
+        let grant = resource.acquire(&self.account, bytes).await?;
+        *self.reservation() = Some(grant);
+        Ok(())
+    }
+
+    /// An empty grant for a [`Streamed`] response, which resizes it to what it holds.
+    pub fn grant_for_stream(&self) -> Grant {
+        self.budget.unsent.empty_grant(&self.account)
+    }
+
+    /// Holds the memory of a finished response until it is sent, or refuses it.
+    pub async fn hold_until_sent(self, response: Response) -> ApiResult<Response> {
+        let size = response.body().size_hint().exact().unwrap_or(0);
+        if size <= SMALL_RESPONSE_BYTES || response.extensions().get::<Streamed>().is_some() {
+            return Ok(response);
+        }
+        // A larger response must not be refused for good. An account can hold only one of them.
+        let size = size.min(self.budget.unsent.unreserved() / 2);
+        let reserved = self.reservation().as_ref().map_or(0, Grant::amount);
+        let mut grant = self.budget.unsent.empty_grant(&self.account);
+        if size <= reserved {
+            grant = self.budget.unsent.acquire(&self.account, size).await?;
+        } else {
+            // Nothing would account for its bytes while it waited.
+            grant.resize(size)?;
+        }
+        let (head, body) = response.into_parts();
+        let bytes = to_bytes(body, usize::MAX).await;
+        let bytes = bytes.map_err(|error| ApiError::new(500, error.to_string()))?;
+        let reserved = Bytes::from_owner(ReservedBytes {
+            bytes,
+            _grant: grant,
+        });
+        Ok(Response::from_parts(head, Body::from(reserved)))
+    }
+
+    fn reservation(&self) -> MutexGuard<'_, Option<Grant>> {
+        self.reservation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl FromRequestParts<Api> for ResponseMemory {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Api) -> ApiResult<ResponseMemory> {
+        let memory = parts.extensions.get().cloned();
+        memory.ok_or_else(|| ApiError::new(500, "the request has not passed the router"))
+    }
+}
