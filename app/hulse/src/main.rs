@@ -11,6 +11,7 @@ mod discard;
 mod dry_run;
 mod ephemeral;
 mod escape;
+mod exact_json;
 mod exit;
 mod initialize;
 mod log;

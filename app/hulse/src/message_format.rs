@@ -1,6 +1,7 @@
 //! Formats received messages as lines of text or of JSON.
 
 use crate::escape::{escape, escape_json};
+use crate::exact_json::{self, Exact};
 use crate::topic_schema::Decoder;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
@@ -54,7 +55,7 @@ impl Format {
         let value = (self.decode || self.json).then(|| message.value());
         let value = value.transpose().map(Option::flatten);
         if self.json {
-            return (escape_json(&object(message, value).to_string()) + "\n").into();
+            return (escape_json(object(message, value).get()) + "\n").into();
         }
         let prefix = if self.long {
             prefix(message)
@@ -67,7 +68,7 @@ impl Format {
             tracing::warn!("printing {} as it is: {error}", id(message.id()));
             None
         });
-        let decoded = decoded.map(|it| escape_json(&it.to_string()));
+        let decoded = decoded.map(|it| escape_json(it.get()));
         let payload = decoded
             .as_ref()
             .map_or(&message.payload()[..], String::as_bytes);
@@ -99,7 +100,7 @@ fn pulsar_prefix(message: &Message) -> String {
     format!("----- got message -----\n{}", escape(&fields))
 }
 
-fn object(message: &Message, value: hulse_client::Result<Option<Value>>) -> Value {
+fn object(message: &Message, value: hulse_client::Result<Option<Exact>>) -> Exact {
     let time = |time| Timestamp::try_from(time).ok().map(|it| it.to_string());
     let mut object = json!({
         "id": id(message.id()),
@@ -118,11 +119,17 @@ fn object(message: &Message, value: hulse_client::Result<Option<Value>>) -> Valu
         object["error"] = error.to_string().into();
         None
     });
-    match value.or_else(|| Some(str::from_utf8(message.payload()).ok()?.into())) {
-        Some(value) => object["value"] = value,
-        None => object["valueBase64"] = BASE64_STANDARD.encode(message.payload()).into(),
-    }
-    object
+    let text = || Some(exact_json::of(&str::from_utf8(message.payload()).ok()?));
+    let (name, value) = match value.or_else(text) {
+        Some(value) => ("value", value),
+        None => (
+            "valueBase64",
+            exact_json::of(&BASE64_STANDARD.encode(message.payload())),
+        ),
+    };
+    let mut fields = exact_json::fields(&object);
+    fields.insert(name.to_owned(), value);
+    exact_json::of(&fields)
 }
 
 /// An id in the form that the other commands take.

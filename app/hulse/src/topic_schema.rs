@@ -1,9 +1,12 @@
 //! The schemas with which the commands convert between JSON and the payloads of a topic.
 
+use crate::exact_json::{self, Exact, Object};
 use bytes::Bytes;
 use hulse_client::Schema;
-use hulse_client::schema::{Dynamic, Parts, SchemaError, SchemaInfo, SchemaType};
+use hulse_client::gateway::schema_parts;
+use hulse_client::schema::{Dynamic, KeyValue, Parts, Raw, SchemaError, SchemaInfo, SchemaType};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 /// Decodes each message with the schema that it was written with. It registers none.
 #[derive(Clone, Default)]
@@ -18,13 +21,13 @@ impl Decoder {
 
 impl Schema for Decoder {
     /// `None` for a message without a schema.
-    type Value = Option<Value>;
+    type Value = Option<Exact>;
 
     fn info(&self) -> Option<SchemaInfo> {
         None
     }
 
-    fn encode(&self, _: &Option<Value>) -> Result<Bytes, SchemaError> {
+    fn encode(&self, _: &Option<Exact>) -> Result<Bytes, SchemaError> {
         Err(SchemaError::new("a decoder cannot encode"))
     }
 
@@ -32,7 +35,7 @@ impl Schema for Decoder {
         &self,
         payload: &Bytes,
         writer: Option<&SchemaInfo>,
-    ) -> Result<Option<Value>, SchemaError> {
+    ) -> Result<Option<Exact>, SchemaError> {
         let payload = Some(payload.clone());
         self.decode_parts(&Parts { key: None, payload }, writer)
     }
@@ -49,13 +52,48 @@ impl Schema for Decoder {
         &self,
         parts: &Parts,
         writer: Option<&SchemaInfo>,
-    ) -> Result<Option<Value>, SchemaError> {
+    ) -> Result<Option<Exact>, SchemaError> {
         let writer = writer.filter(|it| it.schema_type() != SchemaType::None);
-        match self.0.as_ref().filter(|_| writer.is_some()) {
-            Some(schema) => schema.decode_parts(parts, writer).map(Some),
-            None => Ok(parts.payload.is_none().then_some(Value::Null)),
+        match self.0.as_ref().zip(writer) {
+            Some((schema, writer)) => {
+                let value = schema.decode_parts(parts, Some(writer))?;
+                with_own_digits(&value, parts, writer).map(Some)
+            }
+            None => Ok(parts.payload.is_none().then(|| RawValue::NULL.to_owned())),
         }
     }
+}
+
+/// Takes what has a JSON schema from the message itself, because `decoded` has rounded its numbers.
+fn with_own_digits(
+    decoded: &Value,
+    parts: &Parts,
+    writer: &SchemaInfo,
+) -> Result<Exact, SchemaError> {
+    let exact = |decoded: &Value, source: &Option<Bytes>, info: &SchemaInfo| match source {
+        Some(text) if info.schema_type() == SchemaType::Json => {
+            exact_json::compact(text).map_err(SchemaError::new)
+        }
+        _ => Ok(exact_json::of(decoded)),
+    };
+    let is_pair = writer.schema_type() == SchemaType::KeyValue && !decoded.is_null();
+    let Some((of_key, of_value)) = is_pair.then(|| schema_parts(writer)).flatten() else {
+        return exact(decoded, &parts.payload, writer);
+    };
+    let encoding = writer.properties().get("kv.encoding.type");
+    let (key, value) = match &parts.payload {
+        Some(payload) if encoding.is_none_or(|it| it != "SEPARATED") => {
+            KeyValue::inline(Raw, Raw).decode(payload, None)?
+        }
+        payload => (parts.key.clone(), payload.clone()),
+    };
+    Ok(exact_json::of(&Object::from([
+        ("key".to_owned(), exact(&decoded["key"], &key, &of_key)?),
+        (
+            "value".to_owned(),
+            exact(&decoded["value"], &value, &of_value)?,
+        ),
+    ])))
 }
 
 /// Encodes text by a schema, or passes it on without one. Its producer registers that schema.

@@ -13,6 +13,7 @@ pub mod ledger;
 pub mod message_id;
 pub mod metadata;
 pub mod name;
+pub mod number;
 pub mod paths;
 pub mod position;
 pub mod time;

@@ -66,6 +66,9 @@ pub enum NameError {
         "Topic name '{0}' has a cluster in it (the old V1 form), which this broker does not serve: use <domain>://<tenant>/<namespace>/<topic>"
     )]
     V1(String),
+    /// Not two parts, or an empty one.
+    #[error("Invalid namespace name '{0}': it should be <tenant>/<namespace>")]
+    NamespaceForm(String),
     /// A tenant or namespace with a character outside `[-=:.\w]`.
     #[error(
         "Invalid tenant or namespace '{0}': only letters, digits and the characters - = : . _ are allowed"
@@ -118,10 +121,13 @@ impl Domain {
 impl NamespaceName {
     /// Validates and joins a tenant and a namespace.
     pub fn new(tenant: &str, namespace: &str) -> Result<NamespaceName, NameError> {
+        if tenant.is_empty() || namespace.is_empty() || namespace.contains('/') {
+            return Err(NameError::NamespaceForm(format!("{tenant}/{namespace}")));
+        }
         for part in [tenant, namespace] {
             let is_allowed =
                 |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '=' | ':' | '.' | '_');
-            if part.is_empty() || !part.chars().all(is_allowed) {
+            if !part.chars().all(is_allowed) {
                 return Err(NameError::Entity(part.to_owned()));
             }
             if is_dots(part) {
@@ -138,7 +144,7 @@ impl NamespaceName {
     pub fn parse(text: &str) -> Result<NamespaceName, NameError> {
         match text.split_once('/') {
             Some((tenant, namespace)) => NamespaceName::new(tenant, namespace),
-            None => Err(NameError::Entity(text.to_owned())),
+            None => Err(NameError::NamespaceForm(text.to_owned())),
         }
     }
 

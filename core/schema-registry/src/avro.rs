@@ -10,6 +10,7 @@ mod types;
 
 pub(crate) use resolution::can_read;
 
+use crate::validation::not_json;
 use json_comments::CommentSettings;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -32,7 +33,7 @@ pub(crate) fn parse(data: &[u8]) -> Result<Value, String> {
     let blanked = CommentSettings::c_style().strip_comments(text.as_bytes());
     let blanked = std::io::read_to_string(blanked)
         .map_err(|_| "it has an unclosed string or comment, or a stray /")?;
-    let definition = serde_json::from_str(&blanked).map_err(|error| error.to_string())?;
+    let definition = serde_json::from_str(&blanked).map_err(not_json)?;
     match blanked.trim_end().len() == text.trim_end().len() {
         true => Ok(definition),
         false => Err("a comment cannot follow the definition".to_owned()),

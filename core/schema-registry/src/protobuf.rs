@@ -1,6 +1,7 @@
 //! PROTOBUF_NATIVE definitions: a JSON object with a Base64 `FileDescriptorSet` and the names of
 //! the root file and message.
 
+use crate::validation::not_json;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::Message;
@@ -27,7 +28,7 @@ pub(crate) fn root_message(data: &[u8]) -> Result<String, String> {
 }
 
 fn parse(data: &[u8]) -> Result<(FileDescriptorSet, String), String> {
-    let definition: Value = serde_json::from_slice(data).map_err(|error| error.to_string())?;
+    let definition: Value = serde_json::from_slice(data).map_err(not_json)?;
     let field = |name: &str| {
         let text = definition.get(name).and_then(Value::as_str);
         text.ok_or_else(|| format!("{name} is missing"))

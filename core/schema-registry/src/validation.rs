@@ -25,7 +25,10 @@ use ValidationError::{Invalid, Malformed};
 pub fn validate(schema: &SchemaData) -> Result<(), ValidationError> {
     let name = kind_name(schema.kind);
     let bytes = schema.data.len();
-    let invalid = |problem: String| invalid(schema, &problem);
+    let invalid = |problem: String| match is_proto_file(&schema.data) {
+        true => invalid(schema, &proto_file_problem(schema)),
+        false => invalid(schema, &problem),
+    };
     match name {
         "unknown" => Err(Malformed(format!(
             "Unknown schema type : {name} ({})",
@@ -59,6 +62,28 @@ fn invalid(schema: &SchemaData, problem: &str) -> ValidationError {
     Invalid(format!(
         "Invalid schema definition data for {name} schema: {problem}"
     ))
+}
+
+/// serde's "expected value" does not say that JSON was expected.
+#[expect(clippy::needless_pass_by_value, reason = "it is given to map_err")]
+pub(crate) fn not_json(error: serde_json::Error) -> String {
+    format!("it is not valid JSON: {error}")
+}
+
+/// Whether a line begins as only those of Protobuf's source do.
+fn is_proto_file(data: &[u8]) -> bool {
+    let keywords = ["syntax ", "syntax=", "edition ", "edition=", "message "];
+    let mut lines = data.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    lines.any(|line| keywords.iter().any(|it| line.starts_with(it.as_bytes())))
+}
+
+fn proto_file_problem(schema: &SchemaData) -> String {
+    let native = "JSON with rootMessageTypeName, rootFileDescriptorName and fileDescriptorSet, \
+                  which is the output of `protoc --include_imports --descriptor_set_out` in Base64";
+    match schema.kind {
+        PROTOBUF_NATIVE => format!("it is a .proto file, but must be {native}"),
+        _ => format!("it is a .proto file, which needs the type PROTOBUF_NATIVE and {native}"),
+    }
 }
 
 /// Checks that Java can parse the Avro definitions in a schema. A stored version may fail this.

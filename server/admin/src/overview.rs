@@ -39,7 +39,7 @@ pub struct Overview {
     pub total: Figures,
     /// Empty for a namespace.
     pub brokers: Vec<Resources>,
-    /// The stalled subscriptions, by lag.
+    /// The stalled subscriptions, by lag. Without `subscriptions`, only their stalled partitions count.
     pub stalled: Table,
     /// The subscriptions whose dead letters wait or arrive, by how many wait. The rows have no other
     /// figures, and no name for the dead letters of an unknown subscription.
@@ -124,8 +124,29 @@ impl Overview {
     pub(crate) fn keep_first(&mut self, selection: &Selection, limit: usize) {
         self.problems.sort_by_key(|it| !it.blocks_writes);
         self.dead_letters.rows.truncate(limit);
+        self.complete_stalled();
         for (table, sort) in self.tables(selection) {
             table.keep_first(sort, limit);
+        }
+    }
+
+    /// A stalled row has only the stalled partitions. Both tables must show the same for a subscription.
+    fn complete_stalled(&mut self) {
+        self.stalled.keep_first(Sort::Name, usize::MAX);
+        self.subscriptions.keep_first(Sort::Name, usize::MAX);
+        for whole in self
+            .subscriptions
+            .rows
+            .iter()
+            .filter(|it| it.figures.stalled)
+        {
+            let stalled = &mut self.stalled.rows;
+            if let Ok(at) = stalled.binary_search_by(|it| it.key.cmp(&whole.key)) {
+                stalled[at].figures = Figures {
+                    shares_topic: false,
+                    ..whole.figures
+                };
+            }
         }
     }
 

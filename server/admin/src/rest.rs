@@ -50,7 +50,7 @@ mod topic_properties;
 mod topic_stats;
 mod topics;
 mod transactions;
-mod websocket;
+pub(crate) mod websocket;
 mod why;
 
 use crate::http::route::{Route, Routes};

@@ -146,6 +146,18 @@ describe("without authentication", { timeout: 500_000 }, () => {
     assert.throws(() => avro("Missing").decode(endless), /does not define/);
   });
 
+  it("encodes whole numbers in any notation, and Avro's own JSON for a union", () => {
+    const encode = (schema, text) => toHex(codecOf({ type: "AVRO", data: JSON.stringify(schema), properties: {} }).encode(text));
+    const record = { type: "record", name: "R", namespace: "n", fields: [{ name: "a", type: "int" }] };
+    for (const text of ["5.0", "0.5e1", "500E-2"]) assert.equal(encode("long", text), "0a");
+    assert.equal(encode("long", "9007199254740993.0"), encode("long", "9007199254740993"));
+    assert.throws(() => encode("long", "5.5"), /an integer/);
+    assert.equal(encode(["long", "double"], "5.0"), "020000000000001440");
+    assert.equal(encode(["null", "int"], '{"int": 7}'), "020e");
+    assert.equal(encode(["null", record], '{"n.R": {"a": 7}}'), "020e");
+    assert.throws(() => encode(["null", "int"], '{"long": 7}'), /an integer/);
+  });
+
   it("reads a definition with comments", () => {
     const commented = codecOf({ type: "AVRO", data: '// "a\n{/* b */ "type": "int", "doc": "//"}', properties: {} });
     assert.equal(commented.decode(Uint8Array.of(4)), 2n);

@@ -1,4 +1,4 @@
-// Avro's binary encoding. In JSON a union is just its value, without the name of its branch.
+// Avro's binary encoding. In JSON a union is just its value, but may be given with the name of its branch.
 
 import { Budget, Reader, concat, shortFloat, toHex, toText, utf8, written, zigzag } from "./bytes.js";
 import { time } from "./format.js";
@@ -7,6 +7,7 @@ import { Raw, asBoolean, asBytes, asInteger, asList, asNumber, asObject, asStrin
 /**
  * @typedef {object} Type
  * @property {string} kind
+ * @property {string} [name] The full name of a record, enum or fixed.
  * @property {Type[]} types The branches of a union, or the item of an array or map.
  * @property {{name: string, type: Type, fallback: unknown}[]} fields
  * @property {string[]} symbols
@@ -48,6 +49,7 @@ function compile(schema, namespace, named) {
   const fullName = name.includes(".") || !space ? name : `${space}.${name}`;
   // Before its fields, which may refer to it.
   named.set(fullName, type);
+  type.name = fullName;
   type.kind = kind === "error" ? "record" : kind;
   if (kind === "enum") type.symbols = asList(object.get("symbols")).map(asString);
   else if (kind === "fixed") type.size = Number(asInteger(object.get("size"), 32));
@@ -197,14 +199,21 @@ function write(type, value, budget, depth) {
     }
     case "union": {
       let reason = /** @type {unknown} */ (mismatch("a branch of the union", value));
-      for (const [index, branch] of type.types.entries()) {
+      // `5.0` is an integer only if the union has no type for fractions.
+      const isFraction = value instanceof Raw && /[.e]/i.test(value.text);
+      const rank = (/** @type {Type} */ { kind }) => Number(isFraction && (kind === "int" || kind === "long"));
+      for (const [index, branch] of [...type.types.entries()].sort(([, a], [, b]) => rank(a) - rank(b))) {
         try {
           return concat([zigzag(BigInt(index)), inner(branch, value)]);
         } catch (error) {
           if (branch.kind !== "null") reason = error;
         }
       }
-      throw reason;
+      // Avro's own JSON: `{"int": 7}`.
+      const [label, item] = value instanceof Map && value.size === 1 ? [...value][0] : [];
+      const index = type.types.findIndex(({ name, kind }) => [name ?? kind, name?.split(".").pop() ?? kind].includes(label));
+      if (index < 0) throw reason;
+      return concat([zigzag(BigInt(index)), inner(type.types[index], item)]);
     }
     case "array": return block(asList(value).map((item) => inner(type.types[0], item)));
     case "map": return block([...asObject(value)].map(([name, item]) => concat([sized(utf8(name)), inner(type.types[0], item)])));

@@ -79,12 +79,25 @@ export function mismatch(expected, value) {
 }
 
 /**
+ * The integer that `5`, `5.0` or `5e2` stands for. `Number` would round those above 2^53.
+ * @param {string} text
+ */
+function wholeNumber(text) {
+  const [, whole, fraction = "", exponent = "0"] = /^(-?\d+)(?:\.(\d+))?(?:e([-+]?\d{1,3}))?$/i.exec(text) ?? [];
+  if (!whole) return undefined;
+  const shift = Number(exponent) - fraction.length;
+  const [digits, scale] = [BigInt(whole + fraction), 10n ** BigInt(Math.abs(shift))];
+  if (shift >= 0) return digits * scale;
+  return digits % scale === 0n ? digits / scale : undefined;
+}
+
+/**
  * @param {unknown} value
  * @param {number} bits
  * @param {boolean} isSigned
  */
 export function asInteger(value, bits, isSigned = true) {
-  const integer = value instanceof Raw && /^-?\d+$/.test(value.text) ? BigInt(value.text) : undefined;
+  const integer = value instanceof Raw ? wholeNumber(value.text) : undefined;
   if (integer === undefined || integer !== (isSigned ? BigInt.asIntN : BigInt.asUintN)(bits, integer)) {
     throw mismatch(`${isSigned ? "an" : "an unsigned"} integer of ${bits} bits`, value);
   }

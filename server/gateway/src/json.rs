@@ -6,14 +6,15 @@ use bytes::Bytes;
 use hulse_client::MessageId;
 use hulse_client::gateway::Draft;
 use hulse_model::WallTime;
+use hulse_model::number::truncated;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
-use serde::de::{Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Error, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
-use std::str::FromStr;
 
 /// Of one message. Each takes a hundred bytes and more, however short it is.
 const PROPERTIES_MAX: usize = 10_000;
@@ -117,18 +118,20 @@ fn parse_time(text: &str) -> Result<u64, String> {
             .ok()
     };
     let invalid = "eventTime must be milliseconds since 1970, or a time like 2030-01-31T12:00:00Z";
-    text.parse()
-        .ok()
+    truncated(text)
         .or_else(iso)
         .ok_or_else(|| invalid.to_owned())
 }
 
-pub fn number<T: FromStr<Err: fmt::Display>>(
+/// Drops a fraction, as Pulsar does.
+pub fn number<T: TryFrom<i128>>(
     name: &str,
     value: &Option<Scalar<'_>>,
 ) -> Result<Option<T>, String> {
-    let parsed = value.as_deref().map(str::parse).transpose();
-    parsed.map_err(|error| format!("{name} is not a valid number: {error}"))
+    let parse = |text| {
+        truncated(text).ok_or_else(|| format!("{name} is not a number in its range: {text:.40}"))
+    };
+    value.as_deref().map(parse).transpose()
 }
 
 /// Expectation: Java clients write 0 for a number that is not set.
@@ -195,7 +198,7 @@ impl<'de: 'a, 'a> Visitor<'de> for Properties<'a> {
     }
 }
 
-/// A string, number or boolean as text.
+/// A string, or a number or boolean as it was written.
 ///
 /// Expectation: Pulsar converts between them, and clients send `"context": 5`.
 pub struct Scalar<'a>(Cow<'a, str>);
@@ -209,31 +212,19 @@ impl Deref for Scalar<'_> {
 }
 
 impl<'de: 'a, 'a> Deserialize<'de> for Scalar<'a> {
+    /// Takes the source text, because a parsed number would lose digits.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Scalar<'a>, D::Error> {
-        deserializer.deserialize_any(ScalarVisitor).map(Scalar)
-    }
-}
-
-struct ScalarVisitor;
-
-macro_rules! visit_as_text {
-    ($($method:ident $type:ty),*) => {$(
-        fn $method<E: Error>(self, value: $type) -> Result<Self::Value, E> {
-            Ok(value.to_string().into())
+        let source = <&RawValue>::deserialize(deserializer)?.get();
+        let mismatch = |found| Error::invalid_type(found, &"a string or a number");
+        match source.as_bytes() {
+            [b'"', ..] if source.contains('\\') => serde_json::from_str(source)
+                .map(|text: String| Scalar(text.into()))
+                .map_err(Error::custom),
+            [b'"', ..] => Ok(Scalar(source[1..source.len() - 1].into())),
+            [b'{', ..] => Err(mismatch(Unexpected::Map)),
+            [b'[', ..] => Err(mismatch(Unexpected::Seq)),
+            b"null" => Err(mismatch(Unexpected::Unit)),
+            _ => Ok(Scalar(source.into())),
         }
-    )*};
-}
-
-impl<'de> Visitor<'de> for ScalarVisitor {
-    type Value = Cow<'de, str>;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a string or a number")
     }
-
-    fn visit_borrowed_str<E: Error>(self, value: &'de str) -> Result<Self::Value, E> {
-        Ok(value.into())
-    }
-
-    visit_as_text!(visit_str &str, visit_bool bool, visit_i64 i64, visit_u64 u64, visit_f64 f64);
 }

@@ -3,7 +3,7 @@
 mod schema;
 
 use crate::connections::CallerClient;
-use crate::json::{Bounded, NewMessage, number};
+use crate::json::{Bounded, NewMessage, Scalar, number};
 use crate::producer::Answer;
 use crate::{Caller, Gateway, Refusal};
 use futures_util::future::{join_all, try_join_all};
@@ -39,7 +39,7 @@ struct Request<'a> {
     #[serde(borrow)]
     messages: Bounded<NewMessage<'a>, MESSAGES_MAX>,
     producer_name: Option<String>,
-    schema_version: Option<i64>,
+    schema_version: Option<Scalar<'a>>,
     key_schema: Option<String>,
     value_schema: Option<String>,
 }
@@ -88,8 +88,10 @@ impl Gateway {
                 false => Refusal::invalid(format!("invalid request body: {error}")),
             }
         })?;
+        let version = number::<i64>("schemaVersion", &request.schema_version);
+        let version = version.map_err(Refusal::invalid)?;
         let client = CallerClient::connect(self, caller).await?;
-        let schema = match request.schema_version.filter(|it| *it != -1) {
+        let schema = match version.filter(|it| *it != -1) {
             Some(version) => gateway::schema(&client, partitions[0].as_str(), version).await?,
             None => schema::parse(
                 request.key_schema.as_deref(),
@@ -133,7 +135,8 @@ impl Gateway {
         schema: &SchemaInfo,
     ) -> Result<Vec<Draft>, String> {
         let now = self.broker.now().wall;
-        let is_zero = |it: &NewMessage<'_>| it.sequence_id.as_deref() == Some("0");
+        let is_zero =
+            |it: &NewMessage<'_>| number("sequenceId", &it.sequence_id) == Ok(Some(0_i64));
         let are_all_zero = messages.len() > 1 && messages.iter().all(is_zero);
         let drafts = messages.iter().enumerate().map(|(index, message)| {
             let locate = |cause| format!("message {index}: {cause}");

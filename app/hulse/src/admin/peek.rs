@@ -7,6 +7,7 @@ use super::error::unless;
 use super::report::{Report, cell, items};
 use super::target::{Topic, topic_path};
 use super::{AdminError, Result};
+use crate::exact_json::{self, Exact};
 use crate::exit;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, value_parser};
@@ -23,6 +24,20 @@ pub struct Count {
     /// How many messages, up to 100
     #[arg(short = 'n', long = "messages", value_name = "N", default_value_t = 10, value_parser = value_parser!(u8).range(1..=100))]
     count: u8,
+}
+
+/// A message in the form of `consume --json`, except that `value` is not decoded.
+struct Peeked {
+    fields: Value,
+    decoded: Option<Exact>,
+}
+
+impl Peeked {
+    fn to_json(&self) -> exact_json::Object {
+        let mut all = exact_json::fields(&self.fields);
+        all.extend((self.decoded.clone()).map(|it| ("decodedValue".to_owned(), it)));
+        all
+    }
 }
 
 /// The latest messages of all partitions, oldest first.
@@ -66,31 +81,32 @@ fn read(api: &Api, parts: &[TopicName], route: &str, Count { count }: Count) -> 
     Ok(report(all.into_iter().map(|(_, it)| it).collect()))
 }
 
-fn report(messages: Vec<Value>) -> Report {
-    let report = Report::new(json!(messages));
+fn report(messages: Vec<Peeked>) -> Report {
+    let json = Vec::from_iter(messages.iter().map(Peeked::to_json));
+    let report = Report::of_text(exact_json::of(&json).to_string());
     if messages.is_empty() {
         return report.text("there is no message");
     }
-    for message in &messages {
+    for message in messages.iter().map(|it| &it.fields) {
         if let Some(error) = message["error"].as_str() {
             tracing::warn!("showing {} as it is: {error}", cell(&message["id"]));
         }
     }
-    let row = |message: &Value| {
+    let row = |message: &Peeked| {
         let fields = ["id", "publishTime", "deliverAt", "key"];
-        let [id, published, due, key] = fields.map(|field| cell(&message[field]));
+        let [id, published, due, key] = fields.map(|field| cell(&message.fields[field]));
         [id, published, due, key, shown_value(message)]
     };
     let rows = messages.iter().map(row);
-    if messages.iter().any(|it| !it["deliverAt"].is_null()) {
+    if messages.iter().any(|it| !it.fields["deliverAt"].is_null()) {
         return report.table(["ID", "PUBLISHED", "DUE", "KEY", "VALUE"], rows);
     }
     let rows = rows.map(|[id, published, _, key, value]| [id, published, key, value]);
     report.table(["ID", "PUBLISHED", "KEY", "VALUE"], rows)
 }
 
-/// An entry's messages with their times, in the form of `consume --json`, except that `value` is not decoded.
-fn messages(topic: &TopicName, entry: &Value, schemas: &mut Schemas) -> Result<Vec<(i64, Value)>> {
+/// An entry's messages with their times.
+fn messages(topic: &TopicName, entry: &Value, schemas: &mut Schemas) -> Result<Vec<(i64, Peeked)>> {
     let id = MessageId::parse(entry["id"].as_str().unwrap_or_default());
     let id = id.map_err(|cause| AdminError::new(exit::FAILED, cause))?;
     if let Some(cause) = entry["error"].as_str() {
@@ -127,6 +143,7 @@ fn messages(topic: &TopicName, entry: &Value, schemas: &mut Schemas) -> Result<V
                 "producer": entry["producer"],
                 "size": it["size"],
             });
+            let mut decoded = None;
             let payload = it["payload"]
                 .as_str()
                 .and_then(|it| BASE64_STANDARD.decode(it).ok());
@@ -140,8 +157,7 @@ fn messages(topic: &TopicName, entry: &Value, schemas: &mut Schemas) -> Result<V
                 && let Some(version) = entry["schemaVersion"].as_i64()
             {
                 match schemas.decode(topic, version, it) {
-                    Ok(Some(value)) => json["decodedValue"] = value,
-                    Ok(None) => {}
+                    Ok(value) => decoded = value,
                     Err(error) => json["error"] = error.into(),
                 }
             }
@@ -149,16 +165,25 @@ fn messages(topic: &TopicName, entry: &Value, schemas: &mut Schemas) -> Result<V
                 Ok(text) => json["value"] = json!(text),
                 Err(_) => json["valueBase64"] = it["payload"].clone(),
             }
-            (entry["publishTime"].as_i64().unwrap_or(0), json)
+            (
+                entry["publishTime"].as_i64().unwrap_or(0),
+                Peeked {
+                    fields: json,
+                    decoded,
+                },
+            )
         });
     Ok(all.collect())
 }
 
-fn shown_value(message: &Value) -> String {
-    let text = match (message.get("decodedValue"), message.get("value")) {
-        (Some(text @ Value::String(_)), _) | (None, Some(text)) => cell(text),
-        (Some(decoded), _) => decoded.to_string(),
-        (None, None) => return format!("({} bytes that are not text)", message["size"]),
+fn shown_value(Peeked { fields, decoded }: &Peeked) -> String {
+    let text = match (decoded, fields.get("value")) {
+        (Some(decoded), _) => match serde_json::from_str::<String>(decoded.get()) {
+            Ok(text) => cell(&text.into()),
+            Err(_) => decoded.to_string(),
+        },
+        (None, Some(text)) => cell(text),
+        (None, None) => return format!("({} bytes that are not text)", fields["size"]),
     };
     match text.char_indices().nth(VALUE_CHARACTERS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),

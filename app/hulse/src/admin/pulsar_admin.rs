@@ -27,18 +27,21 @@ topics         create, create-partitioned-topic, delete, delete-partitioned-topi
                list-partitioned-topics, get-partitioned-topic-metadata, update-partitioned-topic,
                stats, stats-internal, partitioned-stats, compact, terminate, truncate, unload,
                create-subscription, subscriptions, unsubscribe, clear-backlog, reset-cursor, skip,
+               enable-deduplication, disable-deduplication,
                grant-permission, permissions, revoke-permission, and the policies below
 topicPolicies  The policies below
 schemas        delete, get, upload
 
 Policies take set-, get- or remove- before their names, at the levels that have them:
   auto-subscription-creation, auto-topic-creation, backlog-quota, clusters, compaction-threshold,
-  deduplication, delayed-delivery, dispatch-rate, encryption-required, inactive-topic-policies,
-  is-allow-auto-update-schema, max-consumers, max-consumers-per-subscription,
-  max-consumers-per-topic, max-message-size, max-producers, max-producers-per-topic,
-  max-subscriptions-per-topic, max-topics-per-namespace, max-unacked-messages-per-consumer,
-  max-unacked-messages-per-subscription, message-ttl, persistence, publish-rate, retention,
-  schema-compatibility-strategy, schema-validation-enforce, subscription-auth-mode,
+  deduplication, deduplication-snapshot-interval, delayed-delivery, dispatch-rate,
+  encryption-required, entry-filters, inactive-topic-policies, is-allow-auto-update-schema,
+  max-consumers, max-consumers-per-subscription, max-consumers-per-topic, max-message-size,
+  max-producers, max-producers-per-topic, max-subscriptions, max-subscriptions-per-topic,
+  max-topics-per-namespace, max-unacked-messages-per-consumer,
+  max-unacked-messages-per-subscription, message-ttl, offload-policies (set only in topics),
+  persistence, publish-rate, replication-clusters, replicator-dispatch-rate, retention,
+  schema-compatibility-strategy, schema-validation-enforce, subscribe-rate, subscription-auth-mode,
   subscription-dispatch-rate, subscription-expiration-time, subscription-types-enabled
 
 The options are those of Apache Pulsar. `hulse --help` lists Hulse's own commands, which do more.";

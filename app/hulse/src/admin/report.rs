@@ -7,12 +7,17 @@ use std::process::ExitCode;
 use unicode_width::UnicodeWidthStr;
 
 pub struct Report {
-    json: Value,
+    json: String,
     lines: Vec<String>,
 }
 
 impl Report {
     pub fn new(json: Value) -> Report {
+        Report::of_text(json.to_string())
+    }
+
+    /// For JSON that a `Value` would round.
+    pub fn of_text(json: String) -> Report {
         let lines = Vec::new();
         Report { json, lines }
     }
@@ -25,7 +30,7 @@ impl Report {
     /// One name per line.
     pub fn names(names: Vec<String>) -> Report {
         Report {
-            json: json!(names),
+            json: json!(names).to_string(),
             lines: names,
         }
     }
@@ -79,7 +84,7 @@ impl Report {
     pub fn print(self, is_json: bool) -> ExitCode {
         let mut output = Output::new();
         match is_json {
-            true => output.json(&self.json.to_string()),
+            true => output.json(&self.json),
             false => self.lines.iter().for_each(|line| output.line(line)),
         }
         output.finish(ExitCode::SUCCESS)

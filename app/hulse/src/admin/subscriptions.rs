@@ -225,7 +225,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
         Command::List {
             target: Target::Topic(name),
         } => {
-            let all = Topic::find(api, name)?.stats(api)?["subscriptions"].take();
+            let all = Target::find_topic(api, &name)?.stats(api)?["subscriptions"].take();
             Ok(add_table(Report::new(all.clone()), &all))
         }
         Command::Create {

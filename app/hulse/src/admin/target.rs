@@ -27,8 +27,23 @@ impl Target {
     pub fn find(&self, api: &Api) -> Result<String> {
         match self {
             Target::Namespace(name) => namespace_path(name),
-            Target::Topic(name) => Ok(Topic::find(api, name.clone())?.path),
+            Target::Topic(name) => Ok(Target::find_topic(api, name)?.path),
         }
+    }
+
+    /// A word without a slash names a topic, but whoever gives a tenant's name means a namespace.
+    pub fn find_topic(api: &Api, name: &TopicName) -> Result<Topic> {
+        Topic::find(api, name.clone()).map_err(|error| {
+            let word = name.local();
+            let is_tenant = error.exit_code() == exit::NOT_FOUND
+                && TopicName::parse(word).as_ref() == Ok(name)
+                && segment(word).is_ok_and(|it| api.get(&format!("namespaces/{it}")).is_ok());
+            if !is_tenant {
+                return error;
+            }
+            let hint = format!("{word} is a tenant, and a namespace is written {word}/NAMESPACE");
+            AdminError::new(exit::NOT_FOUND, format!("{error}; {hint}"))
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Makes a message of a line of `hulse produce`.
 
 use super::Arguments;
+use crate::exact_json;
 use crate::topic_schema::Encoder;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -98,7 +99,8 @@ impl Input {
             (None, Some(Value::Null)) if fields.key.is_some() => None,
             (None, Some(Value::String(text))) if !encoder.has_schema() => Some(text.clone().into()),
             (None, Some(value)) if !value.is_null() => {
-                Some(encoder.convert(value.to_string().into())?)
+                let text = exact_value(line).map_err(|it| invalid("JSON", &it))?;
+                Some(encoder.convert(text.into())?)
             }
             _ => {
                 return Err(Unfit::Form(
@@ -139,4 +141,11 @@ impl Input {
             None => message,
         }
     }
+}
+
+/// The field `value` of a line, with the digits of its numbers.
+fn exact_value(line: &[u8]) -> serde_json::Result<String> {
+    let fields: exact_json::Object = serde_json::from_slice(line)?;
+    let value = fields.get("value").map_or("null", |it| it.get());
+    Ok(exact_json::compact(value.as_bytes())?.get().to_owned())
 }

@@ -19,7 +19,8 @@ fn decode(
     payload: &[u8],
 ) -> Result<Option<Value>, SchemaError> {
     let [key, payload] = [key, Some(payload)].map(|it| it.map(Bytes::copy_from_slice));
-    Decoder::new(true).decode_parts(&Parts { key, payload }, Some(info))
+    let decoded = Decoder::new(true).decode_parts(&Parts { key, payload }, Some(info))?;
+    Ok(decoded.map(|it| it.get().parse().unwrap()))
 }
 
 #[test]

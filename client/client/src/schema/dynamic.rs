@@ -23,7 +23,7 @@ const DEFINITIONS_MAX: usize = 16;
 /// | Type | Value | Needs the feature |
 /// | --- | --- | --- |
 /// | `Json` | As it is. With the feature `avro`, encoding checks it against the definition. | |
-/// | `Avro` | Plain JSON, in which a union is its value and bytes, also a decimal's, are an array of numbers. An unknown field is an error. | `avro` |
+/// | `Avro` | Plain JSON, in which a union is its value and bytes, also a decimal's, are an array of numbers. An unknown field is an error. Encoding also takes Avro's own form of a union, `{"int": 7}`. | `avro` |
 /// | `ProtobufNative` | An object; bytes are in base64 | `protobuf` |
 /// | `String` in UTF-8, `Bool`, the numbers | That. A float that is not finite is a string. | |
 /// | `Date`, `Time`, `Timestamp` | The milliseconds | |
@@ -101,7 +101,7 @@ impl Dynamic {
             #[cfg(feature = "avro")]
             (SchemaType::Avro, Definition::Avro(schema)) => avro::encode(schema, &text),
             #[cfg(feature = "avro")]
-            (_, Definition::Avro(schema)) => avro::encode(schema, &text).map(|_| text),
+            (_, Definition::Avro(schema)) => avro::check(schema, &text).map(|()| text),
             #[cfg(feature = "protobuf")]
             (_, Definition::Protobuf(root)) => protobuf::encode(root, &text),
             (SchemaType::Json, _) => parse_json(&text).map(|_| text),
@@ -110,13 +110,13 @@ impl Dynamic {
                 pair.encode(&values)
             }
             (SchemaType::Bool, _) => parse(Bool, &text),
-            (SchemaType::Int8, _) => parse(Int8, &text),
-            (SchemaType::Int16, _) => parse(Int16, &text),
-            (SchemaType::Int32, _) => parse(Int32, &text),
+            (SchemaType::Int8, _) => integer(Int8, &text),
+            (SchemaType::Int16, _) => integer(Int16, &text),
+            (SchemaType::Int32, _) => integer(Int32, &text),
             (
                 SchemaType::Int64 | SchemaType::Date | SchemaType::Time | SchemaType::Timestamp,
                 _,
-            ) => parse(Int64, &text),
+            ) => integer(Int64, &text),
             (SchemaType::Float, _) if overflows(&text, f32::is_infinite) => {
                 Err(SchemaError::new("the number is too large"))
             }
@@ -301,8 +301,24 @@ fn parse<S: Schema<Value: std::str::FromStr<Err: Display>>>(
     schema.encode(&text.trim().parse().map_err(SchemaError::new)?)
 }
 
+fn integer<S: Schema<Value: TryFrom<i128>>>(schema: S, text: &[u8]) -> Result<Bytes, SchemaError> {
+    let text = str::from_utf8(text).map_err(SchemaError::new)?.trim();
+    let bits = 8 * size_of::<S::Value>();
+    let invalid = || SchemaError::new(format!("'{text:.40}' is not an integer of {bits} bits"));
+    schema.encode(&hulse_model::number::whole(text).ok_or_else(invalid)?)
+}
+
 fn parse_json(text: &[u8]) -> Result<Value, SchemaError> {
-    serde_json::from_slice(text).map_err(SchemaError::new)
+    serde_json::from_slice(text)
+        .map_err(|error| SchemaError::new(format!("it is not valid JSON: {error}")))
+}
+
+/// The integer that a number such as `5.0` stands for. From 2^53 on, parsing may have rounded it.
+#[cfg(any(feature = "avro", feature = "protobuf"))]
+fn whole_float(json: &Value) -> Option<i64> {
+    let is_exact = |it: &f64| it.fract() == 0.0 && it.abs() < (1_u64 << 53) as f64;
+    let number = json.as_f64().filter(|_| json.is_f64());
+    number.filter(is_exact).map(|it| it as i64)
 }
 
 fn parts_of(pair: &Value) -> Result<(Option<Value>, Option<Value>), SchemaError> {

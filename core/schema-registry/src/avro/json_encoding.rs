@@ -4,6 +4,7 @@
 //! A value is parsed one level at a time, because a tree of it can take eighty times its size.
 
 use super::types::{Graph, Kind, PRIMITIVES, Symbols, TypeId};
+use hulse_model::number::whole;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -146,8 +147,8 @@ impl Writer<'_> {
         match name {
             "null" => parse::<()>(value)?,
             "boolean" => self.bytes.push(parse::<bool>(value)?.into()),
-            "int" => self.long(parse::<i32>(value)?.into()),
-            "long" => self.long(parse(value)?),
+            "int" => self.long(whole::<i32>(value.get())?.into()),
+            "long" => self.long(whole(value.get())?),
             "float" => self
                 .bytes
                 .extend((parse::<f64>(value)? as f32).to_le_bytes()),

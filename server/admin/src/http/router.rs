@@ -13,6 +13,7 @@ use super::target::Target;
 use crate::Api;
 use crate::authorization::Permission;
 use crate::ownership::{Owner, RunsOn, ServiceUnit};
+use crate::rest::websocket;
 use axum::extract::Request;
 use axum::http::header::ALLOW;
 use axum::http::{Extensions, Method, Uri};
@@ -42,6 +43,7 @@ pub fn build(routes: Vec<Route>, api: &Api) -> MethodRouter {
         // A client that is still sending would miss the response.
         let (request, _held) = shared.bodies.read(request, standing).await?;
         let head = request.into_parts().0;
+        websocket::check_path(&shared, head.uri.path())?;
         ApiResult::Ok(unmatched(&all, head.method, head.uri))
     };
     let router_of = |method: Method| -> Router {
@@ -81,6 +83,7 @@ async fn check_and_handle(
     let account = account(principal, standing, tenant, route.is_urgent);
     let _admitted = admit(&api, request.extensions(), &account).await?;
     let (mut request, _held) = api.bodies.read(request, standing).await?;
+    websocket::check_path(&api, request.uri().path())?;
     let target = target?;
     let changes = api.broker.authorization().changes();
     if !changes.is_settled() {
@@ -184,11 +187,24 @@ fn unmatched(routes: &[Arc<Route>], method: Method, uri: Uri) -> Response {
     let same_path = routes.iter().filter(|route| matches(&route.path, path));
     let allowed: BTreeSet<&str> = same_path.map(|route| route.method.as_str()).collect();
     if allowed.is_empty() {
-        return not_served(method, uri).into_response();
+        let error = missing_last_part(routes, &method, path);
+        return error
+            .unwrap_or_else(|| not_served(method, uri))
+            .into_response();
     }
     let allowed = Vec::from_iter(allowed).join(", ");
     let reason = format!("Method Not Allowed: {path} takes {allowed}, not {method}");
     ([(ALLOW, allowed)], ApiError::new(405, reason)).into_response()
+}
+
+/// A path that ends in an empty name must not be taken for a route that is not implemented.
+fn missing_last_part(routes: &[Arc<Route>], method: &Method, path: &str) -> Option<ApiError> {
+    let name = routes.iter().find_map(|route| {
+        let (before, last) = route.path.rsplit_once('/')?;
+        (route.method == method && last.starts_with('{') && matches(before, path)).then_some(last)
+    })?;
+    let text = format!("{path} lacks its last part, {name}");
+    Some(ApiError::new(404, text))
 }
 
 fn matches(template: &str, path: &str) -> bool {

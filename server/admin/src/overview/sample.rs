@@ -351,7 +351,15 @@ impl Sampler<'_> {
         let key = key(topic, &subscription.name);
         if subscription.role().is_controllable() && key.matches(&selection.filter) {
             if figures.stalled {
-                self.overview.stalled.push(key.clone(), figures);
+                // `figures` omits a consumer that was counted in a partition that is not stalled.
+                let scope = (topic.base(), "stalled", &subscription.name);
+                let sessions = subscription.consumers.iter().map(|it| it.session);
+                let consumers = self.count(scope, sessions).iter().sum();
+                let row = Figures {
+                    consumers,
+                    ..figures
+                };
+                self.overview.stalled.push(key.clone(), row);
             }
             if selection.subscriptions.is_some() {
                 let mut users = stats.subscriptions.iter().filter(|it| is_users(it));

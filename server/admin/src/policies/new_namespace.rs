@@ -60,6 +60,12 @@ fn normalize_field(
             grants.map_err(|error| ApiError::new(400, format!("invalid {field}: {error}")))?;
             Ok(value)
         }
+        ("bundles", _, mut bundles) => {
+            if let Some(count) = bundles.get_mut("numBundles") {
+                *count = json::coerce_integer(count.take());
+            }
+            Ok(bundles)
+        }
         ("properties", _, value) => {
             let properties: BTreeMap<String, Option<String>> = json::convert(value, field)?;
             Ok(properties.into_iter().collect())

@@ -36,12 +36,21 @@ pub fn negative_error(policy: &Policy, value: &Value, on_topic: bool) -> Option<
 /// Validates a policy's value and converts it to the stored format.
 pub fn coerce_policy(policy: &Policy, value: Value) -> Result<Value, String> {
     match (policy.is_checked_apart, policy.shape) {
-        (true, Shape::Long(_)) if value.is_u64() && !value.is_i64() => {
-            Err(out_of_range(policy.field, &value))
-        }
+        (false, shape) | (true, shape @ Shape::Long(_)) => coerce(policy.field, shape, value),
+        (true, Shape::Map) => Ok(coerce_offload_numbers(value)),
         (true, _) => Ok(value),
-        (false, shape) => coerce(policy.field, shape, value),
     }
+}
+
+/// An offload policy has no list of its fields, so their names tell which are integers.
+fn coerce_offload_numbers(mut policy: Value) -> Value {
+    let endings = ["InBytes", "InSeconds", "InMillis", "Threads", "Rounds"];
+    for (name, value) in policy.as_object_mut().into_iter().flatten() {
+        if endings.iter().any(|it| name.ends_with(it)) {
+            *value = coerce_integer(value.take());
+        }
+    }
+    policy
 }
 
 /// Converts the value of the field `name` to a shape, or describes the mismatch.

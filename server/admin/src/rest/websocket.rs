@@ -4,6 +4,7 @@
 use super::prelude::*;
 use crate::http::upgrade::WebSocketUpgrade;
 use hulse_gateway::{Caller, Parameters, Source};
+use hulse_model::name::url_decode;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -15,6 +16,48 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "", Authenticated, AnyBroker, consume);
     routes.under("/ws/v3/consumer")
         .route(GET, "/{subName}", Authenticated, AnyBroker, consume);
+}
+
+/// The parts that follow each prefix.
+const PATHS: [(&str, &str); 4] = [
+    ("/ws/v2/producer", "DOMAIN/TENANT/NAMESPACE/TOPIC"),
+    (
+        "/ws/v2/consumer",
+        "DOMAIN/TENANT/NAMESPACE/TOPIC/SUBSCRIPTION",
+    ),
+    ("/ws/v2/reader", "DOMAIN/TENANT/NAMESPACE/TOPIC"),
+    ("/ws/v3/consumer", "SUBSCRIPTION"),
+];
+
+/// Refuses a WebSocket's path that lacks a part. A 404 would say that the topic does not exist.
+pub fn check_path(api: &Api, path: &str) -> ApiResult<()> {
+    let found = PATHS.iter().find_map(|(prefix, form)| {
+        let mut given = path.strip_prefix(prefix)?.split('/');
+        (given.next() == Some("")).then_some((prefix, form, given))
+    });
+    let Some((prefix, form, mut given)) = found else {
+        return Ok(());
+    };
+    if !api.broker.settings().websocket.is_enabled {
+        return Ok(());
+    }
+    let invalid = |cause: &str| {
+        let text = format!("{cause}: the path must be {prefix}/{form}");
+        Err(ApiError::new(400, text))
+    };
+    for name in form.split('/') {
+        let part = given.next().unwrap_or_default();
+        if url_decode(part).is_some_and(|it| it.trim().is_empty()) {
+            return invalid(&format!("{name} is missing"));
+        }
+        if name == "DOMAIN" && !["persistent", "non-persistent"].contains(&part) {
+            return invalid("DOMAIN is neither persistent nor non-persistent");
+        }
+    }
+    match given.next() {
+        Some(_) => invalid("there are too many parts"),
+        None => Ok(()),
+    }
 }
 
 async fn produce(

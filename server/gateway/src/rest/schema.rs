@@ -6,6 +6,7 @@ use bytes::Bytes;
 use hulse_client::Schema;
 use hulse_client::gateway::{Draft, schema_parts, schema_type};
 use hulse_client::schema::{KeyValue, Raw, SchemaInfo, SchemaType};
+use hulse_model::number::whole;
 use hulse_schema_registry::avro_from_json;
 use jiff::civil::{Date, DateTime, Time};
 use serde::Deserialize;
@@ -106,6 +107,11 @@ fn encode_all(
     all.collect()
 }
 
+fn integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
+    let bits = 8 * size_of::<T>();
+    whole(text).ok_or_else(|| format!("'{text:.40}' is not an integer of {bits} bits"))
+}
+
 /// The formats are those of the Java client's schemas.
 fn encode_one(schema: &SchemaInfo, text: &str) -> Result<Vec<u8>, Box<dyn Error>> {
     let days = |date: Date| {
@@ -118,11 +124,11 @@ fn encode_one(schema: &SchemaInfo, text: &str) -> Result<Vec<u8>, Box<dyn Error>
         SchemaType::None | SchemaType::String if is_utf8 => text.into(),
         SchemaType::Json => serde_json::from_str(text).map(|IgnoredAny| text.into())?,
         SchemaType::Bool => vec![text.to_ascii_lowercase().parse::<bool>()?.into()],
-        SchemaType::Int8 => text.parse::<i8>()?.to_be_bytes().into(),
-        SchemaType::Int16 => text.parse::<i16>()?.to_be_bytes().into(),
-        SchemaType::Int32 => text.parse::<i32>()?.to_be_bytes().into(),
+        SchemaType::Int8 => integer::<i8>(text)?.to_be_bytes().into(),
+        SchemaType::Int16 => integer::<i16>(text)?.to_be_bytes().into(),
+        SchemaType::Int32 => integer::<i32>(text)?.to_be_bytes().into(),
         SchemaType::Int64 | SchemaType::Date | SchemaType::Time | SchemaType::Timestamp => {
-            text.parse::<i64>()?.to_be_bytes().into()
+            integer::<i64>(text)?.to_be_bytes().into()
         }
         SchemaType::Float => text.parse::<f32>()?.to_be_bytes().into(),
         SchemaType::Double => text.parse::<f64>()?.to_be_bytes().into(),

@@ -3,6 +3,7 @@
 use crate::admin::api::Api;
 use crate::admin::report::members;
 use crate::admin::schemas::path;
+use crate::exact_json::Exact;
 use crate::topic_schema::Decoder;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -35,7 +36,7 @@ impl<'a> Schemas<'a> {
         topic: &TopicName,
         version: i64,
         message: &Value,
-    ) -> Result<Option<Value>, String> {
+    ) -> Result<Option<Exact>, String> {
         let known = self.versions.entry(version);
         let schema = known.or_insert_with(|| fetch(self.api, topic, version));
         let schema = schema.as_ref().map_err(String::clone)?;

@@ -41,39 +41,89 @@ fn format_number(unit: Unit, number: u64) -> String {
 /// Converts the words of a command line to Pulsar's JSON, with only the fields that they give.
 pub fn parse(entry: Entry, words: &[String]) -> Result<Value, String> {
     let template = entry.template();
-    // What `get` prints may be given as one word.
-    let split = |word: &String| Vec::from_iter(word.split(' ').map(str::to_owned));
-    let is_fields = |it: &Vec<String>| {
-        it.iter()
-            .all(|word| word.contains('=') && !word.starts_with('{'))
+    let value = match words {
+        [text] if is_json(&template, text) => parse_json(entry, text),
+        _ => parse_words(entry, &template, words).and_then(|it| check_fields(&template, it)),
     };
-    let fields = Some(words)
-        .filter(|it| it.len() == 1)
-        .map(|it| split(&it[0]))
-        .filter(is_fields);
-    let words = fields.as_deref().unwrap_or(words);
-    let value = match (&template, words) {
-        (Value::Object(_) | Value::Array(_), [text]) if text.starts_with(['{', '[']) => {
-            serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))
+    value.map_err(|cause| format!("{cause}; {} takes {}", entry.name(), syntax(entry)))
+}
+
+fn is_json(template: &Value, text: &str) -> bool {
+    match template {
+        // A name may begin with anything.
+        Value::String(_) => text
+            .parse()
+            .is_ok_and(|it: Value| it.is_object() || it.is_string()),
+        _ => text.trim_start().starts_with(['{', '[']),
+    }
+}
+
+/// Takes Pulsar's JSON, alone or as `get --json` prints it.
+fn parse_json(entry: Entry, text: &str) -> Result<Value, String> {
+    let mut value: Value = text
+        .parse()
+        .map_err(|error| format!("invalid JSON: {error}"))?;
+    if value["policy"] == entry.name() {
+        value = value["value"].take();
+    }
+    let template = entry.template();
+    if std::mem::discriminant(&value) != std::mem::discriminant(&template) {
+        return Err(format!("invalid value {value}"));
+    }
+    match entry.field() {
+        "backlog_quota_map" => parse_quota(entry, value),
+        _ => check_fields(&template, value),
+    }
+}
+
+/// The broker prints both limits and the older name `limit` for either type of quota, and may print
+/// both types together.
+fn parse_quota(entry: Entry, mut quota: Value) -> Result<Value, String> {
+    if members(&quota).any(|(_, it)| it.is_object()) {
+        quota = entry.extract(quota);
+    }
+    let fields = quota
+        .as_object_mut()
+        .ok_or("the JSON has no quota of this type")?;
+    if let Some(size) = fields.remove("limit") {
+        fields.entry("limitSize").or_insert(size);
+    }
+    let template = entry.template();
+    // The other type's limit has no effect, so on its own it is a mistake.
+    match members(&template).all(|(field, _)| field == "policy" || fields.contains_key(field)) {
+        true => check_fields(
+            &json!({"limitSize": 0, "limitTime": 0, "policy": ""}),
+            quota,
+        ),
+        false => check_fields(&template, quota),
+    }
+}
+
+fn check_fields(template: &Value, value: Value) -> Result<Value, String> {
+    let fields = template.as_object().filter(|it| !it.is_empty());
+    let unknown = members(&value).find(|(it, _)| fields.is_some_and(|all| !all.contains_key(*it)));
+    match unknown {
+        Some((field, _)) => Err(format!("there is no field {field}")),
+        None => Ok(value),
+    }
+}
+
+fn parse_words(entry: Entry, template: &Value, words: &[String]) -> Result<Value, String> {
+    match (template, words) {
+        // What `get` prints may be given as one word. An only field, such as a filter, keeps its spaces.
+        (Value::Object(fields), [text])
+            if fields.len() != 1 && text.split(' ').all(|word| word.contains('=')) =>
+        {
+            parse_fields(fields, &Vec::from_iter(text.split(' ').map(str::to_owned)))
         }
         (Value::Object(fields), _) => parse_fields(fields, words),
         (Value::Array(item), _) => {
             let names = words.iter().flat_map(|word| word.split(','));
             names.map(|name| parse_one("", &item[0], name)).collect()
         }
-        (_, [text]) => parse_one(entry.field(), &template, text),
+        (_, [text]) => parse_one(entry.field(), template, text),
         _ => Err("there are too many values".to_owned()),
-    };
-    let value = value.and_then(|value| {
-        let fields = template.as_object().filter(|it| !it.is_empty());
-        let unknown =
-            members(&value).find(|(it, _)| fields.is_some_and(|all| !all.contains_key(*it)));
-        match unknown {
-            Some((field, _)) => Err(format!("there is no field {field}")),
-            None => Ok(value),
-        }
-    });
-    value.map_err(|cause| format!("{cause}; {} takes {}", entry.name(), syntax(entry)))
+    }
 }
 
 fn parse_fields(fields: &Map<String, Value>, words: &[String]) -> Result<Value, String> {
@@ -87,7 +137,11 @@ fn parse_fields(fields: &Map<String, Value>, words: &[String]) -> Result<Value, 
         let mut known = fields.iter();
         let (field, value) = match known.find(|(it, _)| *it == name || short_name(it) == name) {
             Some((field, template)) => (field.as_str(), parse_one(field, template, text)?),
-            None if matches!(Unit::of(name), Unit::Count) => (name, text.into()),
+            // An offload policy's extra configuration is an object.
+            None if matches!(Unit::of(name), Unit::Count) => {
+                let object = text.parse().ok().filter(Value::is_object);
+                (name, object.unwrap_or_else(|| text.into()))
+            }
             None => (name, parse_one(name, &json!(0), text)?),
         };
         if text == HIDDEN {
@@ -137,7 +191,8 @@ pub fn format(entry: Entry, value: &Value) -> String {
         return one(entry.field(), value);
     }
     let is_shown = |(field, value): &(&String, &Value)| {
-        !value.is_null() && (template == json!({}) || template.get(field).is_some())
+        // `set` would take the `-` of an empty field for its value.
+        cell(value) != "-" && (template == json!({}) || template.get(field).is_some())
     };
     let fields = members(value).filter(is_shown).map(|(field, value)| {
         let is_secret = field.contains("Secret") || field.contains("Credential");
@@ -148,7 +203,7 @@ pub fn format(entry: Entry, value: &Value) -> String {
         };
         format!("{}={text}", short_name(field))
     });
-    Vec::from_iter(fields).join(" ")
+    cell(&Vec::from_iter(fields).join(" ").into())
 }
 
 /// The form of a policy's value, such as `size=SIZE time=DURATION`.

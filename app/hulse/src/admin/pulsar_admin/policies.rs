@@ -6,21 +6,26 @@ use super::topics::topic;
 use super::{Outcome, names, pretty};
 use crate::admin::api::Api;
 use crate::admin::policies::{remove, set};
+use crate::admin::report::members;
 use crate::admin::{AdminError, Result};
 use crate::pulsar_arguments::{Seconds, Size, Words};
 use hulse_admin::catalog::Entry;
 use serde_json::{Value, json};
 
 /// The names that are not the policy table's.
-const ALIASES: [(&str, &str); 3] = [
+const ALIASES: [(&str, &str); 6] = [
     ("backlog-quotas", "backlog-quota"),
     ("clusters", "replication"),
+    ("entry-filters-per-topic", "entry-filters"),
+    ("max-subscriptions", "max-subscriptions-per-topic"),
+    ("replication-clusters", "replication"),
     ("schema-validation-enforce", "schema-validation-enforced"),
 ];
 
 /// The policies that are one number, with its option at any level.
 #[rustfmt::skip]
-const COUNTS: [(&str, &str); 9] = [
+const COUNTS: [(&str, &str); 10] = [
+    ("deduplication-snapshot-interval", "-i|--interval"),
     ("max-consumers-per-subscription", "-c|--max-consumers-per-subscription"),
     ("max-consumers-per-topic", "-c|--max-consumers-per-topic|--max-consumers"),
     ("max-message-size", "-m|--max-message-size"),
@@ -36,9 +41,11 @@ fn parse(command: &str) -> Option<(&str, Entry)> {
     let (verb, name) = command.split_once('-')?;
     let alias = ALIASES.iter().find(|(alias, _)| *alias == name);
     let entry = Entry::find(alias.map_or(name, |(_, name)| name))?;
-    ["set", "get", "remove"]
-        .contains(&verb)
-        .then_some((verb, entry))
+    let is_known = match verb {
+        "enable" | "disable" => name == "deduplication",
+        _ => ["set", "get", "remove"].contains(&verb),
+    };
+    is_known.then_some((verb, entry))
 }
 
 pub fn has(command: &str) -> bool {
@@ -66,13 +73,22 @@ pub fn run(api: &Api, group: &str, command: &str, mut words: Words) -> Outcome {
             let is_applied = is_topic && words.flag("-ap|--applied");
             let value = api.get(&format!("{}/{route}?applied={is_applied}", path(words)?))?;
             return match value {
-                Value::Array(_) => names(Ok(value)),
+                // Java prints a list as lines, but a set as JSON.
+                Value::Array(_) if command != "get-replication-clusters" => names(Ok(value)),
                 Value::String(text) => Ok(Some(vec![text])),
                 _ => pretty(Ok(value)),
             };
         }
         "remove" => remove(api, &path(words)?, is_topic, entry)?,
-        _ => match value(&entry.name(), &mut words)? {
+        "enable" | "disable" if group != "topics" => return Ok(None),
+        "enable" | "disable" => set(
+            api,
+            &path(words)?,
+            is_topic,
+            entry,
+            &json!(verb == "enable"),
+        )?,
+        _ => match value(group, &entry.name(), &mut words)? {
             Some(value) => set(api, &path(words)?, is_topic, entry, &value)?,
             None => return Ok(None),
         },
@@ -80,7 +96,7 @@ pub fn run(api: &Api, group: &str, command: &str, mut words: Words) -> Outcome {
     Ok(Some(Vec::new()))
 }
 
-fn value(policy: &str, words: &mut Words) -> Result<Option<Value>> {
+fn value(group: &str, policy: &str, words: &mut Words) -> Result<Option<Value>> {
     let switch = |words: &mut Words| words.switch("-e|--enable", "-d|--disable");
     let number = |words: &mut Words, names, default: i64| {
         words.optional(names).map(|it| it.unwrap_or(default))
@@ -101,6 +117,11 @@ fn value(policy: &str, words: &mut Words) -> Result<Option<Value>> {
             };
             let action = words.required::<String>("-p|--policy")?;
             json!({"limitSize": size, "limitTime": age, "policy": action})
+        }
+        // A topic's command has no --disable: it is what happens without --enable.
+        "schema-validation-enforced" if group == "topics" => {
+            let is_off = words.flag("-d|--disable");
+            json!(!is_off && words.flag("-e|--enable"))
         }
         "deduplication"
         | "encryption-required"
@@ -149,7 +170,7 @@ fn value(policy: &str, words: &mut Words) -> Result<Option<Value>> {
                 "managedLedgerMaxMarkDeleteRate": rate.unwrap_or(0.0),
             })
         }
-        "dispatch-rate" | "subscription-dispatch-rate" => json!({
+        "dispatch-rate" | "replicator-dispatch-rate" | "subscription-dispatch-rate" => json!({
             "dispatchThrottlingRateInMsg": number(words, "-md|--msg-dispatch-rate", -1)?,
             "dispatchThrottlingRateInByte": number(words, "-bd|--byte-dispatch-rate", -1)?,
             "ratePeriodInSecond": number(words, "-dt|--dispatch-rate-period", 1)?,
@@ -159,6 +180,15 @@ fn value(policy: &str, words: &mut Words) -> Result<Option<Value>> {
             "publishThrottlingRateInMsg": number(words, "-m|--msg-publish-rate", -1)?,
             "publishThrottlingRateInByte": number(words, "-b|--byte-publish-rate", -1)?,
         }),
+        "subscribe-rate" => json!({
+            "subscribeThrottlingRatePerConsumer": number(words, "-sr|--subscribe-rate", -1)?,
+            "ratePeriodInSecond": number(words, "-st|--subscribe-rate-period", 30)?,
+        }),
+        "entry-filters" => {
+            json!({"entryFilterNames": words.required::<String>("-efn|--entry-filters-name")?})
+        }
+        // The other groups have other options and units.
+        "offload-policies" if group == "topics" => offload_policies(words)?,
         "schema-compatibility-strategy" => {
             let names = "-c|-s|--compatibility|--strategy";
             json!(words.required::<String>(names)?.to_uppercase())
@@ -171,6 +201,69 @@ fn value(policy: &str, words: &mut Words) -> Result<Option<Value>> {
             None => return Ok(None),
         },
     }))
+}
+
+fn offload_policies(words: &mut Words) -> Result<Value> {
+    let driver: String = words.required("-d|--driver")?;
+    let mut text = |names| words.optional::<String>(names).map(|it| json!(it));
+    let location = [
+        ("Region", text("-r|--region")?),
+        ("Bucket", text("-b|--bucket")?),
+        ("ServiceEndpoint", text("-e|--endpoint")?),
+    ];
+    let access = [
+        ("CredentialId", text("-i|--aws-id")?),
+        ("CredentialSecret", text("-s|--aws-secret")?),
+        ("Role", text("--s3-role|--ro")?),
+        ("RoleSessionName", text("-rsn|--s3-role-session-name")?),
+    ];
+    let priority = match words
+        .optional::<String>("-orp|--offloadedReadPriority")?
+        .as_deref()
+    {
+        None => None,
+        Some("bookkeeper-first") => Some("BOOKKEEPER_FIRST"),
+        Some("tiered-storage-first") => Some("TIERED_STORAGE_FIRST"),
+        Some(other) => return Err(format!("invalid read priority '{other}'").into()),
+    };
+    let mut size = |names| words.optional(names).map(|it| it.map(|Size(bytes)| bytes));
+    let block = size("-m|-mbs|--maxBlockSize|--maxBlockSizeInBytes")?.unwrap_or(64 << 20);
+    let buffer = size("-rb|-rbs|--readBufferSize|--readBufferSizeInBytes")?.unwrap_or(1 << 20);
+    let bytes = size("-t|-oat|--offloadAfterThreshold|--offloadThresholdInBytes")?;
+    let mut time = |names| words.optional(names).map(|it| it.map(|Seconds(all)| all));
+    let age = time("-ts|-oats|--offloadAfterThresholdInSeconds|--offloadThresholdInSeconds")?;
+    let lag = time("-dl|-oae|--offloadAfterElapsed|--offloadDeletionLagInMillis")?;
+
+    let kind = driver.to_lowercase();
+    let own_prefix = match &*kind {
+        "s3" | "aws-s3" if location[0].1.is_null() && location[2].1.is_null() => {
+            return Err(AdminError::usage("S3 needs --region or --endpoint"));
+        }
+        "s3" | "aws-s3" | "aliyun-oss" => Some("s3Managed"),
+        "google-cloud-storage" => Some("gcsManaged"),
+        "filesystem" | "azureblob" => None,
+        _ => return Err(format!("the driver {driver} is not supported").into()),
+    };
+    let mut policy = json!({
+        "managedLedgerOffloadDriver": driver,
+        "managedLedgerOffloadThresholdInBytes": bytes,
+        "managedLedgerOffloadThresholdInSeconds": age,
+        "managedLedgerOffloadDeletionLagInMillis": lag.map(|it| it.saturating_mul(1000)),
+        "managedLedgerOffloadedReadPriority": priority,
+    });
+    let sizes = [
+        ("MaxBlockSizeInBytes", json!(block)),
+        ("ReadBufferSizeInBytes", json!(buffer)),
+    ];
+    // Pulsar stores these under both the general name and the driver's.
+    for prefix in own_prefix.into_iter().chain(["managed"]) {
+        let access = access.iter().filter(|_| prefix == "s3Managed");
+        for (name, value) in location.iter().chain(&sizes).chain(access) {
+            policy[format!("{prefix}LedgerOffload{name}")] = value.clone();
+        }
+    }
+    let given = members(&policy).filter(|(_, value)| !value.is_null());
+    Ok(given.map(|(name, value)| (name, value.clone())).collect())
 }
 
 fn list(words: &mut Words, names: &str) -> Result<Value> {

@@ -140,6 +140,10 @@ pub fn schemas(api: &Api, command: &str, mut words: Words) -> Outcome {
             let file = words.required::<String>("-f|--filename")?;
             let text = hulse_util::text_file::read(file.as_ref());
             let text = text.map_err(|error| format!("cannot read {file}: {error}"))?;
+            if let Err(error) = text.parse::<Value>() {
+                let form = r#"{"type": "AVRO", "schema": "DEFINITION"}, not a .proto or other source file"#;
+                return Err(format!("{file} must be JSON such as {form}: {error}").into());
+            }
             silent(api.send_text(Method::POST, &path(words)?, Some(text)))
         }
         "get" => {

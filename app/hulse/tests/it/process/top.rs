@@ -158,3 +158,38 @@ fn a_terminal_gets_wrapped_help_and_a_question_before_a_deletion() {
         Some(3)
     );
 }
+
+#[test]
+fn a_subscription_that_is_stalled_in_one_partition_has_its_consumer() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    for line in [
+        "topics create t -p 2",
+        "subscriptions create t s",
+        "produce t-partition-1 -m x",
+    ] {
+        broker.run(line);
+    }
+    let mut peer = crate::peer::Peer::connected(&broker);
+    let mut subscribe = |id: u32, partition: u32| {
+        let topic = format!("topic=\"t-partition-{partition}\" subscription=\"s\"");
+        let ids = format!("consumer_id={id} request_id={id}");
+        peer.expect(
+            &format!("SUBSCRIBE {topic} subType=Shared {ids}"),
+            "SUCCESS",
+        );
+    };
+    let overview = |query: &str| -> Value {
+        let path = format!("/hulse/overview?stalledAfter=0{query}");
+        let response = hulse_admin_compare::http::call(&broker.web, "GET", &path, "");
+        response.unwrap().body.parse().unwrap()
+    };
+    subscribe(1, 0);
+    subscribe(2, 1);
+    assert_eq!(overview("")["stalled"]["rows"][0]["consumers"], 1);
+    // Another consumer has only the partition that is not stalled.
+    subscribe(3, 0);
+    let both = overview("&subscriptions=lag");
+    assert_eq!(both["stalled"]["rows"][0]["consumers"], 2);
+    assert_eq!(both["stalled"], both["subscriptions"]);
+}

@@ -1,10 +1,10 @@
 //! Avro's binary encoding from and to plain JSON, in which a union is its value.
 
-use super::shortened;
+use super::{parse_json, shortened, whole_float};
 use crate::schema::SchemaError;
 use apache_avro::Schema;
 use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::{Name, ResolvedSchema, SchemaKind};
+use apache_avro::schema::{Name, ResolvedSchema, SchemaKind, UnionSchema, UuidSchema};
 use apache_avro::types::Value as Avro;
 use apache_avro::writer::datum::GenericDatumWriter;
 use bytes::Bytes;
@@ -44,13 +44,23 @@ fn widen_floats(value: &mut Avro) {
 }
 
 pub fn encode(schema: &Schema, text: &[u8]) -> Result<Bytes, SchemaError> {
-    let json: Value = serde_json::from_slice(text).map_err(SchemaError::new)?;
+    write(schema, text, true)
+}
+
+/// For text that is stored as it is. Its readers would not understand a union's label.
+pub fn check(schema: &Schema, text: &[u8]) -> Result<(), SchemaError> {
+    write(schema, text, false).map(drop)
+}
+
+fn write(schema: &Schema, text: &[u8], takes_labels: bool) -> Result<Bytes, SchemaError> {
+    let json = parse_json(text)?;
     let resolved = ResolvedSchema::new(schema).map_err(SchemaError::new)?;
     let converter = Converter {
         names: resolved.get_names(),
         steps: Cell::new(text.len() * STEPS_PER_BYTE + STEPS_MIN),
+        takes_labels,
     };
-    let value = converter.convert(schema, &json, false, 0);
+    let value = converter.convert(schema, &json, Reading::default(), 0);
     let writer = GenericDatumWriter::builder(schema).build();
     let writer = writer.map_err(SchemaError::new)?;
     let bytes = writer.write_value_to_vec(value.map_err(SchemaError::new)?);
@@ -62,6 +72,17 @@ pub fn encode(schema: &Schema, text: &[u8]) -> Result<Bytes, SchemaError> {
 struct Converter<'a> {
     names: &'a HashMap<Name, &'a Schema>,
     steps: Cell<usize>,
+    /// Whether a union may be written as in Avro's own JSON: `{"int": 7}`.
+    takes_labels: bool,
+}
+
+/// How a part of a value is read.
+#[derive(Clone, Copy, Default)]
+struct Reading {
+    /// A string stands for bytes as in Avro's own JSON, with one character for each.
+    is_latin1: bool,
+    /// Neither `5.0` for an integer, nor a label for a union.
+    is_strict: bool,
 }
 
 impl Converter<'_> {
@@ -69,35 +90,18 @@ impl Converter<'_> {
         &self,
         schema: &Schema,
         json: &Value,
-        is_default: bool,
+        reading: Reading,
         depth: usize,
     ) -> Result<Avro, String> {
         let steps = self.steps.get().checked_sub(1);
         let steps = steps.filter(|_| depth < DEPTH_MAX);
         self.steps.set(steps.ok_or("the value is too complex")?);
-        let convert = |schema, json| self.convert(schema, json, is_default, depth + 1);
+        let convert = |schema, json| self.convert(schema, json, reading, depth + 1);
         match (schema, json) {
             (Schema::Ref { name }, _) => {
                 convert(self.names.get(name).ok_or("the schema lacks a type")?, json)
             }
-            (Schema::Union(union), _) => {
-                let mut cause = format!("{} fits no type of the union", shortened(json));
-                let is_rounded = json
-                    .as_f64()
-                    .is_some_and(|it| super::widened(it as f32) != it);
-                let needs_double = is_rounded && union.variants().contains(&Schema::Double);
-                let variants = (0..).zip(union.variants());
-                for (index, variant) in
-                    variants.filter(|(_, it)| !needs_double || **it != Schema::Float)
-                {
-                    match convert(variant, json) {
-                        Ok(value) => return Ok(Avro::Union(index, value.into())),
-                        Err(error) if *variant != Schema::Null => cause = error,
-                        Err(_) => {}
-                    }
-                }
-                Err(cause)
-            }
+            (Schema::Union(union), _) => self.branch(union, json, reading, depth + 1),
             (Schema::Record(record), Value::Object(given)) => {
                 let is_known = |name: &&String| record.fields.iter().any(|it| it.name == **name);
                 if let Some(name) = given.keys().find(|name| !is_known(name)) {
@@ -106,7 +110,9 @@ impl Converter<'_> {
                 let fields = record.fields.iter().map(|it| {
                     let value = match (given.get(&it.name), &it.default) {
                         (Some(json), _) => convert(&it.schema, json),
-                        (None, Some(json)) => self.convert(&it.schema, json, true, depth + 1),
+                        (None, Some(json)) => {
+                            self.convert(&it.schema, json, reading.latin1(), depth + 1)
+                        }
                         (None, None) => Err("it is missing".to_owned()),
                     };
                     let value = value.map_err(|cause| format!("field '{}': {cause}", it.name));
@@ -124,16 +130,102 @@ impl Converter<'_> {
                     .map(|(key, it)| Ok((key.clone(), convert(&map.types, it)?)));
                 entries.collect::<Result<_, _>>().map(Avro::Map)
             }
-            _ => simple(schema, json, is_default).ok_or_else(|| {
+            _ => simple(schema, json, reading).ok_or_else(|| {
                 let kind = format!("{:?}", SchemaKind::from(schema)).to_lowercase();
                 format!("{} is not a valid {kind}", shortened(json))
             }),
         }
     }
+
+    /// A branch that takes the value as it is written comes before any other: in `["long", "double"]`,
+    /// `5.0` is a double.
+    fn branch(
+        &self,
+        union: &UnionSchema,
+        json: &Value,
+        reading: Reading,
+        depth: usize,
+    ) -> Result<Avro, String> {
+        let mut variants = Vec::from_iter((0..).zip(union.variants()));
+        variants.sort_by_key(|(_, it)| would_round(it, json));
+        let first_fit = |reading| {
+            let mut cause = None;
+            for (index, variant) in &variants {
+                match self.convert(variant, json, reading, depth) {
+                    Ok(value) => return Ok(Avro::Union(*index, value.into())),
+                    Err(error) if **variant != Schema::Null => cause = Some(error),
+                    Err(_) => {}
+                }
+            }
+            Err(cause.unwrap_or_else(|| format!("{} fits no type of the union", shortened(json))))
+        };
+        let strict = first_fit(reading.strict());
+        if strict.is_ok() || reading.is_strict {
+            return strict;
+        }
+        first_fit(reading).or_else(|cause| {
+            let object = json
+                .as_object()
+                .filter(|it| self.takes_labels && it.len() == 1);
+            let labelled = object.into_iter().flatten().find_map(|(label, value)| {
+                let (index, variant) = variants.iter().find(|(_, it)| has_label(it, label))?;
+                Some((*index, *variant, value))
+            });
+            let (index, variant, value) = labelled.ok_or(cause)?;
+            let value = self.convert(variant, value, reading.latin1(), depth)?;
+            Ok(Avro::Union(index, value.into()))
+        })
+    }
+}
+
+impl Reading {
+    fn latin1(mut self) -> Reading {
+        self.is_latin1 = true;
+        self
+    }
+
+    fn strict(mut self) -> Reading {
+        self.is_strict = true;
+        self
+    }
+}
+
+/// 0 if the type keeps the number. Otherwise a double loses less than a float.
+fn would_round(schema: &Schema, json: &Value) -> u8 {
+    let Some(number) = json.as_f64() else {
+        return 0;
+    };
+    let is_too_long = (json.as_i64()).is_some_and(|it| number as i128 != i128::from(it));
+    match schema {
+        Schema::Float if is_too_long || super::widened(number as f32) != number => 2,
+        Schema::Double if is_too_long => 1,
+        _ => 0,
+    }
+}
+
+/// Whether Avro's own JSON names this branch of a union so. A logical type has its base type's name.
+fn has_label(schema: &Schema, label: &str) -> bool {
+    if let Some(name) = schema.name() {
+        return label == name.fullname(None) || label == name.name();
+    }
+    let base = match schema {
+        Schema::Null => "null",
+        Schema::Boolean => "boolean",
+        Schema::Int | Schema::Date | Schema::TimeMillis => "int",
+        Schema::Float => "float",
+        Schema::Double => "double",
+        Schema::String | Schema::Uuid(UuidSchema::String) => "string",
+        Schema::Bytes | Schema::Decimal(_) | Schema::BigDecimal | Schema::Uuid(_) => "bytes",
+        Schema::Array(_) => "array",
+        Schema::Map(_) => "map",
+        // The other times are longs too.
+        _ => "long",
+    };
+    label == base
 }
 
 /// A value without parts.
-fn simple(schema: &Schema, json: &Value, is_default: bool) -> Option<Avro> {
+fn simple(schema: &Schema, json: &Value, reading: Reading) -> Option<Avro> {
     let is_binary = matches!(
         schema,
         Schema::Bytes | Schema::Fixed(_) | Schema::Decimal(_)
@@ -142,7 +234,7 @@ fn simple(schema: &Schema, json: &Value, is_default: bool) -> Option<Avro> {
         (Schema::Record(_) | Schema::Array(_) | Schema::Map(_), _) => return None,
         // The library would replace an unknown symbol by the default.
         (Schema::Enum(known), _) if !known.symbols.iter().any(|it| json == it) => return None,
-        (_, Value::String(text)) if is_binary && is_default => Avro::Bytes(
+        (_, Value::String(text)) if is_binary && reading.is_latin1 => Avro::Bytes(
             text.chars()
                 .map(|it| it.try_into().ok())
                 .collect::<Option<_>>()?,
@@ -151,7 +243,12 @@ fn simple(schema: &Schema, json: &Value, is_default: bool) -> Option<Avro> {
             let bytes = all.iter().map(|it| it.as_u64()?.try_into().ok());
             Avro::Bytes(bytes.collect::<Option<_>>()?)
         }
-        _ => Avro::try_from(json.clone()).ok()?,
+        // The library refuses an integer beyond a long, whatever the type.
+        (Schema::Float | Schema::Double, Value::Number(number)) => Avro::Double(number.as_f64()?),
+        _ => match whole_float(json).filter(|_| !reading.is_strict) {
+            Some(integer) => Avro::try_from(Value::from(integer)).ok()?,
+            None => Avro::try_from(json.clone()).ok()?,
+        },
     };
     let is_in_range = |it: &Avro| !matches!(it, Avro::Float(number) if number.is_infinite());
     let is_number = json.is_number();

@@ -1,6 +1,6 @@
 //! The messages of a `PROTOBUF_NATIVE` schema from and to JSON.
 
-use super::{shortened, widened};
+use super::{number, parse_json, shortened, whole_float, widened};
 use crate::schema::SchemaError;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use prost_reflect::{
 use serde_json::{Value, json};
 
 pub fn parse(definition: &[u8]) -> Result<MessageDescriptor, SchemaError> {
-    let json: Value = serde_json::from_slice(definition).map_err(SchemaError::new)?;
+    let json = parse_json(definition)?;
     let text = |field: &str| json[field].as_str().unwrap_or_default();
     let files = (BASE64_STANDARD.decode(text("fileDescriptorSet"))).map_err(SchemaError::new)?;
     let pool = DescriptorPool::decode(files.as_slice()).map_err(SchemaError::new)?;
@@ -39,8 +39,8 @@ fn convert(value: &Field, kind: &Kind) -> Value {
         Field::I64(it) => json!(it),
         Field::U32(it) => json!(it),
         Field::U64(it) => json!(it),
-        Field::F32(it) => json!(widened(*it)),
-        Field::F64(it) => json!(it),
+        Field::F32(it) => number(widened(*it)),
+        Field::F64(it) => number(*it),
         Field::String(it) => json!(it),
         Field::Bytes(it) => BASE64_STANDARD.encode(it).into(),
         Field::EnumNumber(number) => match kind.as_enum().and_then(|it| it.get_value(*number)) {
@@ -66,7 +66,7 @@ fn convert(value: &Field, kind: &Kind) -> Value {
 }
 
 pub fn encode(root: &MessageDescriptor, text: &[u8]) -> Result<Bytes, SchemaError> {
-    let json: Value = serde_json::from_slice(text).map_err(SchemaError::new)?;
+    let json = parse_json(text)?;
     let message = message(root, &json).map_err(SchemaError::new)?;
     Ok(message.encode_to_vec().into())
 }
@@ -124,20 +124,25 @@ fn field(descriptor: &FieldDescriptor, json: &Value) -> Result<Field, String> {
 }
 
 fn single(kind: &Kind, json: &Value) -> Result<Field, String> {
-    let int32 = || json.as_i64()?.try_into().ok();
+    let int64 = || json.as_i64().or_else(|| whole_float(json));
+    let int32 = || int64()?.try_into().ok();
+    let uint64 = || json.as_u64().or_else(|| int64()?.try_into().ok());
+    // JSON has no number for NaN and the infinities, so they are words.
+    let not_finite = || {
+        let word = json.as_str().filter(|it| !it.contains(char::is_numeric))?;
+        word.parse::<f64>().ok()
+    };
     let value = match kind {
         Kind::Message(descriptor) => return message(descriptor, json).map(Field::Message),
-        Kind::Double => json.as_f64().map(Field::F64),
+        Kind::Double => json.as_f64().or_else(not_finite).map(Field::F64),
         Kind::Float => (json.as_f64().map(|it| it as f32))
             .filter(|it| it.is_finite())
+            .or_else(|| not_finite().map(|it| it as f32))
             .map(Field::F32),
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => int32().map(Field::I32),
-        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => json.as_i64().map(Field::I64),
-        Kind::Uint32 | Kind::Fixed32 => json
-            .as_u64()
-            .and_then(|it| it.try_into().ok())
-            .map(Field::U32),
-        Kind::Uint64 | Kind::Fixed64 => json.as_u64().map(Field::U64),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => int64().map(Field::I64),
+        Kind::Uint32 | Kind::Fixed32 => uint64().and_then(|it| it.try_into().ok()).map(Field::U32),
+        Kind::Uint64 | Kind::Fixed64 => uint64().map(Field::U64),
         Kind::Bool => json.as_bool().map(Field::Bool),
         Kind::String => json.as_str().map(|it| Field::String(it.to_owned())),
         Kind::Bytes => {
