@@ -255,6 +255,8 @@ pub struct TopicExistence {
     pub incarnation: u64,
     /// The number of logs in its namespace, if `FindAndCount` counted them.
     pub namespace_topics: usize,
+    /// It is closing or deleting. Only read for a non-persistent topic: opening a log checks that itself.
+    pub is_being_deleted: bool,
 }
 
 /// An entry as read from a log.

@@ -42,6 +42,8 @@ pub(crate) struct Lifecycle {
     deletion: Option<Box<TopicDeletion>>,
     /// When the log was last opened.
     loaded_at: Option<Instant>,
+    /// It is non-persistent, and a partition or created by an admin.
+    is_kept_when_inactive: bool,
     lookups: Lookups,
     idle: IdleTimer,
     /// When the log next needs maintenance. Replaced when the log is closed.

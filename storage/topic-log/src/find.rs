@@ -1,22 +1,27 @@
-//! Checks a topic's existence from three metadata nodes, without opening its log.
+//! Checks a topic's existence from a few metadata nodes, without opening its log.
 
 use bytes::Bytes;
 use hulse_events::log::{OpId, TopicExistence};
+use hulse_events::topic_state::TopicState;
 use hulse_events::{LogError, LogReply};
 use hulse_managed_ledger::{Partitioned, StoreError};
 use hulse_metadata_store::{MetadataError, Stat};
-use hulse_model::{TopicName, paths};
+use hulse_model::{Domain, TopicName, paths};
 
 /// The nodes to read, in request order.
-pub(crate) fn paths(topic: &TopicName) -> [String; 3] {
+pub(crate) fn paths(topic: &TopicName) -> Vec<String> {
     let parent = topic
         .partition()
         .and_then(|_| TopicName::parse(topic.base()).ok());
-    [
+    let mut all = vec![
         paths::log(topic),
         paths::partitioned(parent.as_ref().unwrap_or(topic)),
         paths::policies(topic.namespace()),
-    ]
+    ];
+    if topic.domain() == Domain::NonPersistent {
+        all.push(paths::topic_state(topic));
+    }
+    all
 }
 
 /// A `Find` in progress.
@@ -34,17 +39,16 @@ pub(crate) struct Find {
 impl Find {
     pub(crate) fn new(topic: TopicName, op_id: OpId, counts: bool) -> Find {
         Find {
+            pending: paths(&topic).len(),
             topic,
             op_id,
-            pending: 3,
             counts,
             existence: TopicExistence::default(),
             error: None,
         }
     }
 
-    /// Handles the read of the node at `index` in [`paths()`]. Returns the reply once all three are
-    /// read.
+    /// Handles the read of the node at `index` in [`paths()`]. Returns the reply once all are read.
     pub(crate) fn handle_reply(
         &mut self,
         index: u32,
@@ -58,13 +62,17 @@ impl Find {
             Ok(Some((value, stat))) => match index {
                 0 => (self.existence.exists, self.existence.incarnation) = (true, stat.incarnation),
                 1 => self.partitions(path, &value, stat),
-                _ => self.existence.namespace_exists = true,
+                2 => self.existence.namespace_exists = true,
+                _ => {
+                    let state = serde_json::from_slice::<TopicState>(&value);
+                    self.existence.is_being_deleted = state.is_ok_and(|it| it.deletion.is_some());
+                }
             },
         }
         self.reply()
     }
 
-    /// Called after the three reads. Returns whether the namespace's logs must be listed now.
+    /// Called after the reads. Returns whether the namespace's logs must be listed now.
     pub(crate) fn start_listing(&mut self) -> bool {
         std::mem::take(&mut self.counts) && !self.existence.exists && self.error.is_none()
     }

@@ -131,7 +131,7 @@ impl Lifecycle {
     ) -> Result<(), BrokerError> {
         self.check_available(config)?;
         let is_reloaded = !self.is_open() || self.loaded_at > prepared_at;
-        if prepared_at.is_some() && is_reloaded && !config.is_non_persistent() {
+        if prepared_at.is_some() && is_reloaded {
             let text = format!(
                 "{} was unloaded during the schema check; try again",
                 config.name

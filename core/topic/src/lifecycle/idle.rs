@@ -65,6 +65,9 @@ impl Lifecycle {
     pub(super) fn idle_deadline(&self, config: &TopicConfig) -> Option<Instant> {
         // Called after every input, so return early in the usual case of a busy topic.
         let since = self.idle.since?;
+        if config.is_non_persistent() && self.retained.inactivity().is_some() {
+            return None;
+        }
         let (idle, loaded, settings) = (&self.idle, self.loaded()?, &config.settings);
         let timeout = match idle.many_topics_loaded || !idle.has_client_activity {
             true => settings.idle_timeout_under_pressure,

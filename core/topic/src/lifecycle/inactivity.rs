@@ -2,6 +2,7 @@
 //!
 //! The time since when it is inactive outlives an unload, and the topic is loaded again to be
 //! deleted. It is not stored: after a restart or a change of owner the whole period starts over.
+//! A non-persistent topic stays loaded for that time, because it would vanish and leave its schemas.
 
 use super::Lifecycle;
 use super::loading::MAINTENANCE_RETRY_AFTER;
@@ -18,7 +19,7 @@ impl Lifecycle {
             return;
         };
         let is_inactive = ctx.config.settings.inactive_topics.is_enabled
-            && !ctx.config.is_non_persistent()
+            && !self.is_kept_when_inactive
             && ctx.admissions.is_empty()
             && loaded.is_inactive(ctx.config);
         let new = Inactivity {

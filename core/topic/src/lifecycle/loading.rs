@@ -120,7 +120,6 @@ impl Lifecycle {
     /// Continues opening.
     fn on_existence_checked(
         &mut self,
-
         result: &Result<TopicExistence, LogError>,
         may_create: bool,
         ctx: &mut Context<'_>,
@@ -128,6 +127,11 @@ impl Lifecycle {
         let existence = match result {
             Ok(existence) if !existence.namespace_exists => {
                 let error = LogError::NoSuchNamespace(ctx.config.name.namespace().to_string());
+                return self.on_open_failed(&error, ctx);
+            }
+            // Its clients would be given schema versions that the deletion then removes.
+            Ok(existence) if existence.is_being_deleted && self.deletion.is_none() => {
+                let error = LogError::BeingDeleted(ctx.config.name.to_string());
                 return self.on_open_failed(&error, ctx);
             }
             Ok(existence) => existence,
@@ -150,7 +154,10 @@ impl Lifecycle {
         }
         match (ctx.config.is_non_persistent(), create) {
             (false, _) => ctx.send_log_request(LogRequest::Open { create }),
-            (true, true) => self.on_log_opened(OpenedLog::default(), ctx),
+            (true, true) => {
+                self.is_kept_when_inactive = is_counted || ctx.config.name.partition().is_some();
+                self.on_log_opened(OpenedLog::default(), ctx);
+            }
             (true, false) => {
                 self.on_open_failed(&LogError::NoSuchTopic(ctx.config.name.to_string()), ctx);
             }

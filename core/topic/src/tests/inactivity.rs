@@ -115,6 +115,32 @@ fn retention_keeps_an_inactive_topic_with_entries() {
     );
 }
 
+fn non_persistent(local_name: &str) -> Fixture {
+    let name = format!("non-persistent://public/default/{local_name}");
+    Fixture::named(&name, |settings| {
+        settings.inactive_topics = after_two_minutes(NoSubscriptions);
+    })
+}
+
+#[test]
+fn a_non_persistent_topic_stays_loaded_until_it_is_deleted() {
+    let mut fixture = non_persistent("t");
+    publish_and_leave(&mut fixture, 0);
+    assert_deleted_after(&mut fixture, 2 * MINUTE);
+}
+
+#[test]
+fn a_non_persistent_topic_that_is_in_the_metadata_is_kept() {
+    let mut created = non_persistent("t");
+    created.log.existence.exists = true;
+    let mut partition = non_persistent("t-partition-0");
+    partition.log.existence.partitions = Some(1);
+    for mut fixture in [created, partition] {
+        publish_and_leave(&mut fixture, 0);
+        assert_kept(&mut fixture);
+    }
+}
+
 #[test]
 fn dead_letters_keep_an_inactive_topic() {
     let mut fixture = staying_loaded("t-DLQ", |settings| {

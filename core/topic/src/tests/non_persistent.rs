@@ -71,6 +71,29 @@ fn missing_namespace_or_disabled_auto_creation_rejects() {
 }
 
 #[test]
+fn no_client_gets_in_during_the_deletion() {
+    let mut fixture = fixture();
+    fixture.log.existence.is_being_deleted = true;
+    fixture.producer(1, 1, Some("a"));
+    assert_eq!(
+        code(&fixture.take_events()[0].1),
+        Some(ErrorCode::ServiceNotReady)
+    );
+}
+
+#[test]
+fn a_schema_check_from_before_the_load_is_repeated() {
+    let mut fixture = fixture();
+    let mut add = add_producer(1);
+    add.prepared_at = Some(fixture.now().instant);
+    fixture.send(1, TopicCommand::AddProducer(add.into()));
+    assert_eq!(
+        code(&fixture.take_events()[0].1),
+        Some(ErrorCode::ServiceNotReady)
+    );
+}
+
+#[test]
 fn receipt_is_immediate_and_has_no_position() {
     let mut fixture = fixture();
     fixture.producer(1, 1, Some("a"));

@@ -138,13 +138,7 @@ impl LeasedTopic {
     /// Confirms the condition. It then holds for good, because no log of a closing topic is opened.
     async fn close(&self, condition: Condition) -> ApiResult<()> {
         if condition == Condition::Empty {
-            let has_logs = self
-                .broker
-                .read_metadata(|view| topics::has_logs(view, &self.topic));
-            return match has_logs.await? {
-                true => Err(ApiError::new(412, format!("Topic {} exists", self.topic))),
-                false => Ok(()),
-            };
+            return self.check_no_logs().await;
         }
         let must_be_inactive = condition == Condition::Inactive;
         let unload = |log| async move {
@@ -161,10 +155,22 @@ impl LeasedTopic {
                 result => result,
             }
         };
-        self.broker
-            .try_each(&self.logs().await?, unload)
-            .await
-            .map(drop)
+        self.broker.try_each(&self.logs().await?, unload).await?;
+        if must_be_inactive && self.topic.domain() == Domain::NonPersistent {
+            // An admin may have created it since its clients loaded it.
+            self.check_no_logs().await?;
+        }
+        Ok(())
+    }
+
+    async fn check_no_logs(&self) -> ApiResult<()> {
+        let has_logs = self
+            .broker
+            .read_metadata(|view| topics::has_logs(view, &self.topic));
+        match has_logs.await? {
+            true => Err(ApiError::new(412, format!("Topic {} exists", self.topic))),
+            false => Ok(()),
+        }
     }
 
     async fn check_unused(&self, log: &TopicName) -> ApiResult<()> {
@@ -190,7 +196,7 @@ impl LeasedTopic {
         lease
             .change(|view| topics::mark_partitioned_deleted(view, topic, true))
             .await?;
-        // Nothing keeps clients from a non-persistent topic, and they have nothing to lose.
+        // An older release lets clients into a closing non-persistent topic, and they have nothing to lose.
         let force = state.force || self.topic.domain() == Domain::NonPersistent;
         let delete = |log| async move {
             match self.broker.delete_topic(log, force, lease.path()).await {

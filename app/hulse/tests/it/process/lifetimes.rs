@@ -28,6 +28,40 @@ fn a_non_persistent_topic_outlives_its_producer_but_not_its_deletion() {
 }
 
 #[test]
+fn an_inactive_non_persistent_topic_takes_its_schemas_unless_another_has_its_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = [
+        "brokerDeleteInactiveTopicsEnabled=true",
+        "brokerDeleteInactiveTopicsFrequencySeconds=1",
+    ];
+    let broker = &Broker::start(folder.path(), &settings);
+    let topics = "non-persistent/public/default";
+    let schema = |name| format!("schemas/public/default/{name}/schema");
+    admin(broker, "PUT", &format!("{topics}/created"), ());
+    broker.run("topics create shared");
+    broker.run("subscriptions create shared s");
+    let mut peer = Peer::connected(broker);
+    for (id, name) in ["created", "shared", "plain"].into_iter().enumerate() {
+        let topic = format!("non-persistent://public/default/{name}");
+        let command = format!("PRODUCER topic={topic:?} producer_id={id} request_id={id}");
+        peer.expect(&command, "PRODUCER_SUCCESS");
+        admin(broker, "POST", &schema(name), json!({"type": "STRING"}));
+    }
+    drop(peer);
+    wait_for(
+        || json!(status(broker, "GET", &schema("plain"))),
+        json!(404),
+    );
+    wait_for(
+        || get(broker, &format!("/admin/v2/{topics}")),
+        json!(["non-persistent://public/default/created"]),
+    );
+    for name in ["created", "shared"] {
+        assert_eq!(status(broker, "GET", &schema(name)), 200, "{name}");
+    }
+}
+
+#[test]
 fn forced_deletion_needs_its_settings_and_leaves_nothing_behind() {
     let folder = tempfile::tempdir().unwrap();
     let broker = &Broker::start(folder.path(), &["forceDeleteTenantAllowed=true"]);
