@@ -11,7 +11,7 @@ mod ephemeral;
 mod kafka;
 mod lens;
 mod machines;
-mod monitor;
+pub mod monitor;
 mod nats;
 mod offload;
 mod pulsar;

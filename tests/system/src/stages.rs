@@ -2,6 +2,7 @@
 
 mod authorization;
 mod check_client;
+mod churn;
 mod client;
 mod cluster;
 mod console;
@@ -64,6 +65,7 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
         "takeover",
         "cluster",
         "machines",
+        "churn",
     ]],
 ];
 
@@ -72,6 +74,7 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
 pub enum Stage {
     Authorization(authorization::Options),
     CheckClient(check_client::Options),
+    Churn(churn::Options),
     Client(client::Options),
     Cluster(cluster::Options),
     Console(console::Options),
@@ -132,6 +135,7 @@ fn run_stage(
     match stage {
         Stage::Authorization(options) => authorization::run(workspace, options, report),
         Stage::CheckClient(options) => check_client::run(workspace, options, report)?,
+        Stage::Churn(options) => churn::run(workspace, options, report)?,
         Stage::Client(options) => client::run(workspace, options, pulsar, report)?,
         Stage::Cluster(options) => cluster::run(workspace, options, report)?,
         Stage::Console(options) => console::run(workspace, options, report),

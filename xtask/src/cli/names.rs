@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 35] = [
+pub const STAGES: [(&str, &str); 36] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -33,6 +33,7 @@ pub const STAGES: [(&str, &str); 35] = [
     ("takeover", "An Apache Pulsar cluster is taken over in place and handed back"),
     ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
     ("machines", "The manual's three machines, in network namespaces, survive the loss of each"),
+    ("churn", "Two hours of short-lived tenants, topics and clients, in which nothing may grow"),
     ("dist", "A broker runs from the tarball and the Debian package"),
     ("containers", "The image and the compose file in Podman, and the chart on a Kubernetes API server"),
     ("platforms", "The kills on the packaged program with glibc 2.28, for x86-64 and ARM"),
@@ -55,13 +56,14 @@ pub const DEFAULT_TIER: [(&str, &[&str]); 7] = [
 pub const DEFAULT_CLIENT: &str = "java";
 
 /// The stages that the short tier leaves out.
-pub const LONG_ONLY: [&str; 7] = [
+pub const LONG_ONLY: [&str; 8] = [
     "authorization",
     "ecosystem",
     "etcd",
     "upgrade",
     "containers",
     "platforms",
+    "churn",
     "mutants",
 ];
 
