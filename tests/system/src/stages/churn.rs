@@ -7,7 +7,7 @@ mod workload;
 use crate::support::broker::{Broker, on_free_ports};
 use crate::support::cluster::{Cluster, Store, initialize};
 use anyhow::{Context, Result};
-use growth::Growth;
+use growth::{Growth, Resource};
 use hulse_test_servers::{CLUSTER_NAME, Metadata, MetadataKind};
 use std::path::Path;
 use std::time::Duration;
@@ -29,7 +29,11 @@ const BROKER_SETTINGS: [&str; 6] = [
 
 /// With the defaults, the first segment would still be filling when the run ends.
 const SEGMENT_SIZE: &str = "hulse.segmentSizeMb=4";
-const BOOKIE_SETTINGS: [&str; 2] = [SEGMENT_SIZE, "gcWaitTime=30000"];
+const BOOKIE_SETTINGS: [&str; 3] = [
+    SEGMENT_SIZE,
+    "nettyMaxFrameSizeBytes=1000000",
+    "gcWaitTime=30000",
+];
 
 const ROUND_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -74,7 +78,8 @@ fn on_standalone(workspace: &Workspace, hulse: &Path, options: &Options) -> Resu
     }
     let broker = Broker::start_logged(&mut command, &directory.join("broker.log"))?;
     let mut growth = Growth::new(&directory.join("samples.tsv"))?;
-    growth.watch("standalone", broker.pid(), Some(data));
+    growth.watch_process("standalone", broker.pid());
+    growth.watch("standalone", Resource::Disk(data));
     let workload = Workload::new(&broker.url, &broker.http, "standalone");
     churn(&workload, options, &mut growth)?;
     broker.stop()
@@ -89,10 +94,13 @@ fn on_cluster(workspace: &Workspace, hulse: &Path, options: &Options) -> Result<
     cluster.start_brokers(2, &BROKER_SETTINGS)?;
     let mut growth = Growth::new(&directory.join("samples.tsv"))?;
     for (name, server) in cluster.servers() {
-        if !name.starts_with("metadata") {
-            let is_bookie = name.starts_with("bookie");
-            let data = is_bookie.then(|| server.directory().join("data"));
-            growth.watch(&name, server.pid(), data);
+        if name.starts_with("metadata") {
+            growth.watch(&name, Resource::EtcdKeys(server.address().to_owned()));
+        } else {
+            growth.watch_process(&name, server.pid());
+        }
+        if name.starts_with("bookie") {
+            growth.watch(&name, Resource::Disk(server.directory().join("data")));
         }
     }
     let broker = &cluster.brokers[0];

@@ -1,51 +1,57 @@
 //! Samples what processes hold, and tells whether it has levelled off.
 
 use crate::bench::monitor::process_value;
-use anyhow::{Result, ensure};
+use crate::support::admin::call_url;
+use anyhow::{Context, Result, ensure};
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// Something that a process holds.
-enum Resource {
-    /// Leaves out mapped files, which the kernel can drop.
-    AnonymousMemory {
-        pid: u32,
-    },
-    OpenFiles {
-        pid: u32,
-    },
-    Disk {
-        directory: PathBuf,
-    },
+pub enum Resource {
+    /// Of a process id. It leaves out mapped files, which the kernel can drop.
+    AnonymousMemory(u32),
+    OpenFiles(u32),
+    Disk(PathBuf),
+    /// Of the server at an address.
+    EtcdKeys(String),
 }
 
 impl Resource {
     fn unit(&self) -> &'static str {
         match self {
-            Resource::AnonymousMemory { .. } => "KiB of anonymous memory",
-            Resource::OpenFiles { .. } => "open files",
-            Resource::Disk { .. } => "KiB on disk",
+            Resource::AnonymousMemory(_) => "KiB of anonymous memory",
+            Resource::OpenFiles(_) => "open files",
+            Resource::Disk(_) => "KiB on disk",
+            Resource::EtcdKeys(_) => "keys",
         }
     }
 
     /// The rise that fragmentation or a sample at a bad moment can explain.
     fn tolerance(&self) -> u64 {
         match self {
-            Resource::AnonymousMemory { .. } => 1024,
-            Resource::OpenFiles { .. } => 8,
+            Resource::AnonymousMemory(_) => 1024,
+            Resource::OpenFiles(_) => 8,
             // Two segments.
-            Resource::Disk { .. } => 8192,
+            Resource::Disk(_) => 8192,
+            // Each round's non-persistent topic has two for a minute.
+            Resource::EtcdKeys(_) => 120,
         }
     }
 
     fn measure(&self) -> Result<u64> {
         match self {
-            Resource::AnonymousMemory { pid } => process_value(*pid, "status", "RssAnon:"),
-            Resource::OpenFiles { pid } => {
+            Resource::AnonymousMemory(pid) => process_value(*pid, "status", "RssAnon:"),
+            Resource::OpenFiles(pid) => {
                 Ok(std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64)
             }
-            Resource::Disk { directory } => Ok(size_of_files(directory)? / 1024),
+            Resource::Disk(directory) => Ok(size_of_files(directory)? / 1024),
+            Resource::EtcdKeys(address) => {
+                // In Base64, the range from and to a zero byte, which means all keys.
+                let all = r#"{"key": "AA==", "range_end": "AA==", "count_only": true}"#;
+                let response = call_url(format!("http://{address}/v3/kv/range"), "POST", all)?;
+                Ok(response["count"].as_str().context("no count")?.parse()?)
+            }
         }
     }
 }
@@ -93,19 +99,17 @@ impl Growth {
         })
     }
 
-    pub fn watch(&mut self, process: &str, pid: u32, data: Option<PathBuf>) {
-        let mut resources = vec![
-            Resource::AnonymousMemory { pid },
-            Resource::OpenFiles { pid },
-        ];
-        resources.extend(data.map(|directory| Resource::Disk { directory }));
-        for resource in resources {
-            self.series.push(Series {
-                process: process.to_owned(),
-                resource,
-                samples: Vec::new(),
-            });
-        }
+    pub fn watch(&mut self, process: &str, resource: Resource) {
+        self.series.push(Series {
+            process: process.to_owned(),
+            resource,
+            samples: Vec::new(),
+        });
+    }
+
+    pub fn watch_process(&mut self, process: &str, pid: u32) {
+        self.watch(process, Resource::AnonymousMemory(pid));
+        self.watch(process, Resource::OpenFiles(pid));
     }
 
     pub fn sample(&mut self, round: u32) -> Result<()> {
