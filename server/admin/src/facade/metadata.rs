@@ -7,8 +7,8 @@ use hulse_broker::handle::ChangeFeed;
 use hulse_broker::{BrokerSettings, dynamic_configuration};
 use hulse_model::{Bundles, NamespaceName, TopicName};
 use hulse_resources::{
-    Handler, Outcome, ResourceOp, Response, namespaces, partitioned, policies, topic_policies,
-    topics,
+    Handler, Outcome, ResourceOp, Response, namespaces, partitioned, policies, tenants,
+    topic_policies, topics,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -101,6 +101,18 @@ impl BrokerFacade {
             .iter()
             .flat_map(|name| NamespaceName::parse(name))
             .collect())
+    }
+
+    /// The namespaces of all tenants. A tenant that is deleted meanwhile has none.
+    pub async fn all_namespaces(&self) -> ApiResult<Vec<NamespaceName>> {
+        let mut all = Vec::new();
+        for tenant in self.read_metadata(tenants::list).await? {
+            match self.namespaces(tenant).await {
+                Err(error) if error.is_not_found() => {}
+                names => all.extend(names?),
+            }
+        }
+        Ok(all)
     }
 
     /// All policies of a namespace.

@@ -7,7 +7,6 @@ use crate::policies::applied::applied_field;
 use futures_util::StreamExt;
 use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::{NamespaceName, TopicName};
-use hulse_resources::tenants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::Receiver;
@@ -65,11 +64,12 @@ impl Workflows {
     }
 
     async fn find_without_partitions(&self) -> ApiResult<BTreeSet<TopicName>> {
-        let tenants = self.broker.read_metadata(tenants::list).await?;
         let mut found = BTreeSet::new();
-        for tenant in tenants {
-            for namespace in self.broker.namespaces(tenant).await? {
-                found.extend(self.find_in(&namespace).await?);
+        for namespace in self.broker.all_namespaces().await? {
+            match self.find_in(&namespace).await {
+                // The namespace was deleted meanwhile.
+                Err(error) if error.is_not_found() => {}
+                topics => found.extend(topics?),
             }
         }
         Ok(found)

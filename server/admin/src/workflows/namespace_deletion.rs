@@ -7,7 +7,7 @@ use crate::http::error::{ApiError, ApiResult};
 use hulse_events::AdminOp;
 use hulse_model::name::url_decode;
 use hulse_model::{NamespaceName, TopicName, paths};
-use hulse_resources::{namespaces, policies, tenants, topic_policies};
+use hulse_resources::{namespaces, policies, topic_policies};
 use std::time::Duration;
 
 /// Other brokers create topics until they have seen the namespace's `deleted` flag.
@@ -70,28 +70,24 @@ impl Workflows {
     /// Opens the namespaces again whose forced deletion has lost its lease. Its caller got no success, and a
     /// restored backup must not delete anything.
     pub(super) async fn reopen_namespaces(&self) -> ApiResult<()> {
-        let tenants = self.broker.read_metadata(tenants::list).await?;
-        for tenant in tenants {
-            for namespace in self.broker.namespaces(tenant).await? {
-                // Another cluster may be deleting one that is not this cluster's alone.
-                let is_marked = async || {
-                    let is_deleted = self.broker.namespace_policy(&namespace, "deleted").await;
-                    matches!(is_deleted, Ok(true))
-                        && matches!(self.broker.sharing(&namespace).await, Ok(Sharing::Own))
-                };
-                let parent = paths::namespace_leases(&namespace);
-                if is_marked().await
-                    && let Ok(lease) =
-                        Lease::acquire(&self.broker, &parent, None, String::new()).await
-                {
-                    if is_marked().await {
-                        mark_deleted(&namespace, false, &lease).await?;
-                        tracing::warn!(
-                            "the deletion of the namespace {namespace} was interrupted; what is left of it is open again"
-                        );
-                    }
-                    lease.release().await;
+        for namespace in self.broker.all_namespaces().await? {
+            // Another cluster may be deleting one that is not this cluster's alone.
+            let is_marked = async || {
+                let is_deleted = self.broker.namespace_policy(&namespace, "deleted").await;
+                matches!(is_deleted, Ok(true))
+                    && matches!(self.broker.sharing(&namespace).await, Ok(Sharing::Own))
+            };
+            let parent = paths::namespace_leases(&namespace);
+            if is_marked().await
+                && let Ok(lease) = Lease::acquire(&self.broker, &parent, None, String::new()).await
+            {
+                if is_marked().await {
+                    mark_deleted(&namespace, false, &lease).await?;
+                    tracing::warn!(
+                        "the deletion of the namespace {namespace} was interrupted; what is left of it is open again"
+                    );
                 }
+                lease.release().await;
             }
         }
         Ok(())
