@@ -1,5 +1,6 @@
 //! Policies set over HTTP are enforced on producers and consumers.
 
+use crate::process::regions::wait_for;
 use crate::support::{Broker, failure, hulse, run};
 use hulse_admin_compare::http::call;
 use std::io::{BufRead, BufReader};
@@ -75,11 +76,8 @@ fn namespace_quota_overrides_the_default_and_persists() {
     admin_ok(&broker, "POST", &quota, eviction);
     broker.produce("full", &["more"]);
     admin_ok(&broker, "GET", "/admin/v2/brokers/backlog-quota-check", "");
-    assert_eq!(
-        backlog(&broker, "full"),
-        4,
-        "one of five messages was evicted"
-    );
+    // The eviction of one of the five messages reads their sizes first.
+    wait_for(|| backlog(&broker, "full"), 4);
     let evictions = "pulsar_storage_backlog_quota_exceeded_evictions_total";
     assert_eq!(broker.metric(evictions), Some(1.0));
     admin_ok(&broker, "DELETE", &quota, "");
