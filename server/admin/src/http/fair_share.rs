@@ -64,12 +64,19 @@ impl FairShare {
         self.capacity - self.reserve
     }
 
+    /// `None` if the account's share has no room, or an earlier request of it waits.
+    pub fn try_acquire(self: &Arc<Self>, account: &Account, amount: u64) -> Option<Grant> {
+        let mut grant = self.empty_grant(account);
+        let is_first = self.queues.users(&account.name) == 0;
+        (is_first && grant.resize(amount).is_ok()).then_some(grant)
+    }
+
     /// Waits for the account's share to have room. Returns 503 after [`WAIT_MAX`].
     pub async fn acquire(self: &Arc<Self>, account: &Account, amount: u64) -> ApiResult<Grant> {
-        let mut grant = self.empty_grant(account);
-        if self.queues.users(&account.name) == 0 && grant.resize(amount).is_ok() {
+        if let Some(grant) = self.try_acquire(account, amount) {
             return Ok(grant);
         }
+        let mut grant = self.empty_grant(account);
         let wait = async {
             let _turn = self.queues.acquire(&account.name).await;
             loop {
@@ -107,10 +114,6 @@ impl FairShare {
 }
 
 impl Grant {
-    pub fn amount(&self) -> u64 {
-        self.amount
-    }
-
     /// Changes the amount without waiting. Only an increase can fail, with 503.
     pub fn resize(&mut self, amount: u64) -> ApiResult<()> {
         if amount == self.amount {

@@ -4,6 +4,7 @@
 
 use super::error::{ApiError, ApiResult};
 use super::fair_share::{Account, FairShare, Grant};
+use super::route::ResponseFuture;
 use crate::Api;
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::FromRequestParts;
@@ -110,22 +111,30 @@ impl ResponseMemory {
         self.budget.unsent.empty_grant(&self.account)
     }
 
-    /// Holds the memory of a finished response until it is sent, or refuses it.
-    pub async fn hold_until_sent(self, response: Response) -> ApiResult<Response> {
+    /// Builds a response that changes nothing, and holds its memory until it is sent.
+    ///
+    /// Nothing would account for a response that waits for that memory, so it is dropped and built again.
+    pub async fn build_within_share(
+        self,
+        build: impl Fn() -> ResponseFuture,
+    ) -> ApiResult<Response> {
+        let mut response = build().await;
         let size = response.body().size_hint().exact().unwrap_or(0);
         if size <= SMALL_RESPONSE_BYTES || response.extensions().get::<Streamed>().is_some() {
             return Ok(response);
         }
         // A larger response must not be refused for good. An account can hold only one of them.
         let size = size.min(self.budget.unsent.unreserved() / 2);
-        let reserved = self.reservation().as_ref().map_or(0, Grant::amount);
-        let mut grant = self.budget.unsent.empty_grant(&self.account);
-        if size <= reserved {
-            grant = self.budget.unsent.acquire(&self.account, size).await?;
-        } else {
-            // Nothing would account for its bytes while it waited.
-            grant.resize(size)?;
-        }
+        let grant = match self.budget.unsent.try_acquire(&self.account, size) {
+            Some(grant) => grant,
+            None => {
+                drop(response);
+                *self.reservation() = None;
+                let grant = self.budget.unsent.acquire(&self.account, size).await?;
+                response = build().await;
+                grant
+            }
+        };
         let (head, body) = response.into_parts();
         let bytes = to_bytes(body, usize::MAX).await;
         let bytes = bytes.map_err(|error| ApiError::new(500, error.to_string()))?;

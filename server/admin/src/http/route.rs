@@ -11,7 +11,7 @@ use axum::response::Response;
 use std::pin::Pin;
 use std::sync::Arc;
 
-type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
+pub(super) type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// A declared route.
 pub struct Route {

@@ -14,6 +14,7 @@ use crate::Api;
 use crate::authorization::Permission;
 use crate::ownership::{Owner, RunsOn, ServiceUnit};
 use crate::rest::websocket;
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::ALLOW;
 use axum::http::{Extensions, Method, Uri};
@@ -108,12 +109,18 @@ async fn check_and_handle(
     request.extensions_mut().insert(target);
     let memory = ResponseMemory::new(&api.shares.response_memory, account);
     request.extensions_mut().insert(memory.clone());
-    let response = (route.handler)(request, api).await;
     if route.method != Method::GET {
-        // A refusal would deny a change that has been made.
-        return Ok(response);
+        // A change must be neither repeated, nor denied after it has been made.
+        return Ok((route.handler)(request, api).await);
     }
-    memory.hold_until_sent(response).await
+    let head = request.into_parts().0;
+    let build = || {
+        (route.handler)(
+            Request::from_parts(head.clone(), Body::empty()),
+            api.clone(),
+        )
+    };
+    memory.build_within_share(build).await
 }
 
 /// Each role has its own share. Without authentication, the tenant in the path stands in for it.

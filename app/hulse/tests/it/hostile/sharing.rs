@@ -130,7 +130,7 @@ fn kept_connections_lock_out_no_probe_or_lookup() {
 #[test]
 fn stalled_requests_of_a_role_delay_nobody_else() {
     let mut all = settings();
-    all.push("maxHttpServerConnections=64".to_owned());
+    all.push("maxHttpServerConnections=256".to_owned());
     let all = Vec::from_iter(all.iter().map(String::as_str));
     within(60 * MIB, &all, |broker| {
         let credentials = |role| format!("Authorization: Bearer {}\r\n", token(role));
@@ -146,7 +146,7 @@ fn stalled_requests_of_a_role_delay_nobody_else() {
         assert_eq!(changed.unwrap().status, 204);
 
         // Neither other tenants in the path nor invented clients of a proxy add to its share.
-        let _stalled = Vec::from_iter((0..100).map(|number| {
+        let _stalled = Vec::from_iter((0..300).map(|number| {
             let path = format!("/admin/v2/persistent/t{number}/n");
             let headers =
                 format!("{greedy}X-Original-Principal: r{number}\r\nContent-Length: 9\r\n");
@@ -176,6 +176,27 @@ fn unread_peeks_leave_a_neighbour_its_own() {
         ] {
             assert_eq!(get(broker, &path, ""), 200, "{path}");
         }
+    });
+}
+
+#[test]
+fn a_large_response_waits_for_the_callers_unsent_ones() {
+    within(250 * MIB, &["hulse.httpResponseMemoryMb=128"], |broker| {
+        create_greedy_tenant(broker);
+        // The list of its partitions has 5 MB, of which a share holds three.
+        let topic = format!("{GREEDY}/{}/partitions", "n".repeat(2000));
+        create(broker, &topic, "2500");
+        let sockets = [(); 12].map(|()| begin(broker, GREEDY, "Connection: close\r\n"));
+        assert_eq!(get(broker, NEIGHBOUR, ""), 200);
+        std::thread::scope(|scope| {
+            for mut socket in sockets {
+                scope.spawn(move || {
+                    assert_eq!(status(&mut socket), 200);
+                    let length = std::io::copy(&mut socket, &mut std::io::sink()).unwrap();
+                    assert!(length > 5_000_000);
+                });
+            }
+        });
     });
 }
 

@@ -31,7 +31,7 @@ async fn a_single_grant_can_grow_to_all_but_the_reserve() {
     let mut grant = resource.empty_grant(&account("a", false));
     assert!(grant.resize(16).is_ok());
     assert!(grant.resize(17).is_err());
-    assert_eq!(grant.amount(), 16);
+    assert_eq!(grant.amount, 16);
 }
 
 #[tokio::test(start_paused = true)]
@@ -43,8 +43,8 @@ async fn a_small_request_does_not_overtake_a_waiting_one_of_its_account() {
     assert!(large.as_mut().now_or_never().is_none());
     assert!(small.as_mut().now_or_never().is_none());
     drop(first);
-    assert_eq!(large.await.unwrap().amount(), 6);
-    assert_eq!(small.await.unwrap().amount(), 1);
+    assert_eq!(large.await.unwrap().amount, 6);
+    assert_eq!(small.await.unwrap().amount, 1);
 }
 
 #[tokio::test(start_paused = true)]
