@@ -4,7 +4,6 @@
 use super::prelude::*;
 use crate::http::upgrade::WebSocketUpgrade;
 use hulse_gateway::{Caller, Parameters, Source};
-use hulse_model::name::url_decode;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -47,7 +46,7 @@ pub fn check_path(api: &Api, path: &str) -> ApiResult<()> {
     };
     for name in form.split('/') {
         let part = given.next().unwrap_or_default();
-        if url_decode(part).is_some_and(|it| it.trim().is_empty()) {
+        if part.is_empty() {
             return invalid(&format!("{name} is missing"));
         }
         if name == "DOMAIN" && !["persistent", "non-persistent"].contains(&part) {

@@ -111,10 +111,8 @@ fn check_fields(template: &Value, value: Value) -> Result<Value, String> {
 fn parse_words(entry: Entry, template: &Value, words: &[String]) -> Result<Value, String> {
     match (template, words) {
         // What `get` prints may be given as one word. An only field, such as a filter, keeps its spaces.
-        (Value::Object(fields), [text])
-            if fields.len() != 1 && text.split(' ').all(|word| word.contains('=')) =>
-        {
-            parse_fields(fields, &Vec::from_iter(text.split(' ').map(str::to_owned)))
+        (Value::Object(fields), [text]) if fields.len() != 1 => {
+            parse_fields(fields, &split_fields(text))
         }
         (Value::Object(fields), _) => parse_fields(fields, words),
         (Value::Array(item), _) => {
@@ -124,6 +122,18 @@ fn parse_words(entry: Entry, template: &Value, words: &[String]) -> Result<Value
         (_, [text]) => parse_one(entry.field(), template, text),
         _ => Err("there are too many values".to_owned()),
     }
+}
+
+/// Splits before each `NAME=`, so that a value keeps its spaces.
+fn split_fields(text: &str) -> Vec<String> {
+    let mut fields: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match fields.last_mut() {
+            Some(last) if !word.contains('=') => *last = format!("{last} {word}"),
+            _ => fields.push(word.to_owned()),
+        }
+    }
+    fields
 }
 
 fn parse_fields(fields: &Map<String, Value>, words: &[String]) -> Result<Value, String> {

@@ -84,10 +84,6 @@ fn a_websocket_path_is_told_the_part_that_it_lacks() {
                 "v2/consumer/persistent/public/default/t",
                 "SUBSCRIPTION is missing",
             ),
-            (
-                "v2/consumer/persistent/public/default/t/%20",
-                "SUBSCRIPTION is missing",
-            ),
             ("v3/consumer/?topics=t", "SUBSCRIPTION is missing"),
             (
                 "v2/consumer/persistent/public/default//s",

@@ -147,7 +147,7 @@ fn every_policy_is_set_as_it_is_printed() {
     with_broker(|broker| {
         broker.run("topics create t");
         let offload = json!({"managedLedgerOffloadDriver": "filesystem", "managedLedgerOffloadBucket": "",
-            "managedLedgerExtraConfigurations": {}, "managedLedgerOffloadMaxThreads": 2});
+            "managedLedgerExtraConfigurations": {}, "managedLedgerOffloadMaxThreads": 2, "fileSystemURI": "file:///a b"});
         let filter = json!({"entryFilterNames": "hulse:key=='a' ||key=='b'"});
         for path in [NAMESPACE, TOPIC] {
             request(
