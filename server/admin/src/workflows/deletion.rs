@@ -207,7 +207,7 @@ impl LeasedTopic {
             }
         };
         self.broker.try_each(&self.logs().await?, delete).await?;
-        if !self.are_schemas_shared().await? {
+        if !self.are_schemas_shared(state).await? {
             self.delete_schemas().await?;
         }
         if !state.inactive {
@@ -237,8 +237,8 @@ impl LeasedTopic {
         })
     }
 
-    /// Whether another log has messages that may name the schemas of this deleted topic.
-    async fn are_schemas_shared(&self) -> ApiResult<bool> {
+    /// Whether another topic's messages may name the schemas of this deleted one.
+    async fn are_schemas_shared(&self, state: TopicState) -> ApiResult<bool> {
         let Ok(owner) = schema_owner(&self.topic) else {
             return Ok(false);
         };
@@ -246,8 +246,28 @@ impl LeasedTopic {
             return Ok(false);
         }
         let locator = paths::schema(&schema_id(&owner));
-        let has_schemas = self.broker.metadata_value(&locator).await?.is_some();
-        Ok(has_schemas && self.has_logs_under(&owner).await?)
+        if self.broker.metadata_value(&locator).await?.is_none() {
+            return Ok(false);
+        }
+        if state.inactive && self.has_non_persistent_namesake().await? {
+            return Ok(true);
+        }
+        self.has_logs_under(&owner).await
+    }
+
+    async fn has_non_persistent_namesake(&self) -> ApiResult<bool> {
+        let Some(name) = self.topic.as_str().strip_prefix("persistent://") else {
+            return Ok(false);
+        };
+        let Ok(namesake) = TopicName::parse(&format!("non-persistent://{name}")) else {
+            return Ok(false);
+        };
+        match self.broker.partition_count(&namesake, false).await {
+            Ok(_) => Ok(true),
+            // It is missing, or such topics are disabled.
+            Err(error) if error.status() < 500 => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// A non-persistent topic leaves the schemas to a persistent one of its name.

@@ -47,7 +47,12 @@ fn an_inactive_non_persistent_topic_takes_its_schemas_unless_another_has_its_nam
         peer.expect(&command, "PRODUCER_SUCCESS");
         admin(broker, "POST", &schema(name), json!({"type": "STRING"}));
     }
+    broker.run("topics create created");
     drop(peer);
+    wait_for(
+        || get(broker, &format!("/admin/v2/{TOPICS}")),
+        json!(["persistent://public/default/shared"]),
+    );
     wait_for(
         || json!(status(broker, "GET", &schema("plain"))),
         json!(404),
