@@ -5,7 +5,10 @@
 #[must_use]
 pub fn whole<T: TryFrom<i128>>(text: &str) -> Option<T> {
     let (integer, has_fraction) = split(text)?;
-    integer.try_into().ok().filter(|_| !has_fraction)
+    if has_fraction {
+        return None;
+    }
+    integer.try_into().ok()
 }
 
 /// The same, but a fraction is dropped, as Pulsar's JSON parser does.

@@ -31,7 +31,7 @@ impl Target {
         }
     }
 
-    /// A word without a slash names a topic, but whoever gives a tenant's name means a namespace.
+    /// Finds a topic. If it is missing and has a tenant's name, the error shows how to write a namespace.
     pub fn find_topic(api: &Api, name: &TopicName) -> Result<Topic> {
         Topic::find(api, name.clone()).map_err(|error| {
             let word = name.local();

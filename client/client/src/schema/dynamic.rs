@@ -316,9 +316,12 @@ fn parse_json(text: &[u8]) -> Result<Value, SchemaError> {
 /// The integer that a number such as `5.0` stands for. From 2^53 on, parsing may have rounded it.
 #[cfg(any(feature = "avro", feature = "protobuf"))]
 fn whole_float(json: &Value) -> Option<i64> {
-    let is_exact = |it: &f64| it.fract() == 0.0 && it.abs() < (1_u64 << 53) as f64;
-    let number = json.as_f64().filter(|_| json.is_f64());
-    number.filter(is_exact).map(|it| it as i64)
+    if !json.is_f64() {
+        return None;
+    }
+    let number = json.as_f64()?;
+    let is_exact = number.fract() == 0.0 && number.abs() < (1_u64 << 53) as f64;
+    is_exact.then_some(number as i64)
 }
 
 fn parts_of(pair: &Value) -> Result<(Option<Value>, Option<Value>), SchemaError> {

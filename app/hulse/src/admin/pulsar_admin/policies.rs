@@ -257,8 +257,11 @@ fn offload_policies(words: &mut Words) -> Result<Value> {
     ];
     // Pulsar stores these under both the general name and the driver's.
     for prefix in own_prefix.into_iter().chain(["managed"]) {
-        let access = access.iter().filter(|_| prefix == "s3Managed");
-        for (name, value) in location.iter().chain(&sizes).chain(access) {
+        let mut fields = Vec::from_iter(location.iter().chain(&sizes));
+        if prefix == "s3Managed" {
+            fields.extend(&access);
+        }
+        for (name, value) in fields {
             policy[format!("{prefix}LedgerOffload{name}")] = value.clone();
         }
     }

@@ -245,9 +245,9 @@ fn simple(schema: &Schema, json: &Value, reading: Reading) -> Option<Avro> {
         }
         // The library refuses an integer beyond a long, whatever the type.
         (Schema::Float | Schema::Double, Value::Number(number)) => Avro::Double(number.as_f64()?),
-        _ => match whole_float(json).filter(|_| !reading.is_strict) {
-            Some(integer) => Avro::try_from(Value::from(integer)).ok()?,
-            None => Avro::try_from(json.clone()).ok()?,
+        _ => match whole_float(json) {
+            Some(integer) if !reading.is_strict => Avro::try_from(Value::from(integer)).ok()?,
+            _ => Avro::try_from(json.clone()).ok()?,
         },
     };
     let is_in_range = |it: &Avro| !matches!(it, Avro::Float(number) if number.is_infinite());
