@@ -80,7 +80,7 @@ pub fn configure_malloc() {
 }
 
 /// Returns free memory to the OS. glibc retains freed memory, which after a burst may be most of
-/// the resident set. Takes a few milliseconds, so call it when idle.
+/// the resident set. Takes a few milliseconds, so call it rarely.
 pub fn release_free_memory() {
     #[cfg(target_os = "linux")]
     crate::linux::buffer_pool::release_unused();

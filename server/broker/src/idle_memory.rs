@@ -1,4 +1,4 @@
-//! Returns freed memory to the operating system when the broker is nearly idle.
+//! Returns freed memory to the operating system after a burst, and once a minute under steady load.
 
 use crate::counters::Counters;
 use std::sync::Arc;
@@ -21,8 +21,12 @@ const BURST_INPUTS_MIN: u64 = 10_000;
 /// Consecutive idle checks required. By then the tail cache has also dropped its entries.
 const IDLE_CHECKS: u32 = 5;
 
-/// Releases freed memory after each burst, for the life of the process.
-pub async fn release_after_bursts(counters: Arc<Counters>) {
+/// A broker that never becomes idle releases memory after this many checks. Its free space moves
+/// around the heap, and every page that it has ever touched would stay resident.
+const CHECKS_BETWEEN_RELEASES_MAX: u32 = 60;
+
+/// Releases freed memory, for the life of the process.
+pub async fn release_regularly(counters: Arc<Counters>) {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut previous, mut activity) = (0, Activity::default());
@@ -31,7 +35,7 @@ pub async fn release_after_bursts(counters: Arc<Counters>) {
         let now = counters.shard_inputs.load(Ordering::Relaxed);
         let inputs = now.wrapping_sub(previous);
         previous = now;
-        if activity.is_burst_over(inputs) {
+        if activity.should_release(inputs) {
             // Walking the allocator's free lists is usually quick, but must not block a runtime
             // thread.
             tokio::task::spawn_blocking(hulse_os_io::memory::release_free_memory);
@@ -45,10 +49,21 @@ struct Activity {
     inputs: u64,
     peak: u64,
     idle_checks: u32,
+    checks: u32,
 }
 
 impl Activity {
-    /// Records one interval's inputs. Returns true once after each burst.
+    /// Records one interval's inputs.
+    fn should_release(&mut self, inputs: u64) -> bool {
+        self.checks += 1;
+        let is_due = self.is_burst_over(inputs) || self.checks == CHECKS_BETWEEN_RELEASES_MAX;
+        if is_due {
+            self.checks = 0;
+        }
+        is_due
+    }
+
+    /// Returns true once after each burst.
     fn is_burst_over(&mut self, inputs: u64) -> bool {
         self.inputs += inputs;
         self.peak = self.peak.max(inputs);

@@ -307,7 +307,7 @@ impl Broker {
                 stage.subscribe(),
             ));
         }
-        tokio::spawn(idle_memory::release_after_bursts(Arc::clone(
+        tokio::spawn(idle_memory::release_regularly(Arc::clone(
             &context.counters,
         )));
         let unacked = UnackedMonitor::new(

@@ -28,3 +28,10 @@ fn light_traffic_does_not_prevent_release() {
     assert_eq!(release_count(&others), 1, "with steady background traffic");
     assert_eq!(release_count(&[100_000; 50]), 0, "the burst continues");
 }
+
+#[test]
+fn steady_load_releases_memory_once_a_minute() {
+    let mut activity = Activity::default();
+    let seconds = (1..=200).filter(|_| activity.should_release(5_000));
+    assert_eq!(Vec::from_iter(seconds), [60, 120, 180]);
+}
