@@ -1,8 +1,13 @@
 """Runs the steps of guests/transactions/README.md that need no transaction. The argument is the service URL."""
 
+import re
 import sys
+from concurrent.futures import Future
+from datetime import timedelta
 
 import pulsar
+
+KINDS = {"shared": pulsar.ConsumerType.Shared, "key-shared": pulsar.ConsumerType.KeyShared}
 
 
 class Steps:
@@ -10,6 +15,7 @@ class Steps:
         self.url = url
         self.client: pulsar.Client | None = None
         self.producers: dict[str, pulsar.Producer] = {}
+        self.flags: dict[str, list[str]] = {}
         self.consumers: dict[str, pulsar.Consumer] = {}
         # By consumer and message.
         self.received: dict[tuple[str, str], pulsar.Message] = {}
@@ -20,23 +26,35 @@ class Steps:
                 if self.client:
                     self.client.close()
                 self.client = pulsar.Client(self.url, logger=pulsar.FileLogger(pulsar.LoggerLevel.Error, "/dev/stderr"))
-            case ["producer", name, topic, "keys"] if self.client:
-                self.producers[name] = self.client.create_producer(topic)
+            case ["producer", name, topic, *flags] if self.client:
+                self.flags[name] = flags
+                self.producers[name] = self.client.create_producer(
+                    topic,
+                    producer_name=name if "named" in flags else None,
+                    batching_enabled="batches" in flags,
+                    batching_max_publish_delay_ms=60_000,
+                    batching_type=pulsar.BatchingType.KeyBased if "by-key" in flags else pulsar.BatchingType.Default,
+                )
             case ["consumer", name, topic, *flags] if self.client:
-                kind = pulsar.ConsumerType.Shared if "shared" in flags else pulsar.ConsumerType.Exclusive
+                kind = next((KINDS[flag] for flag in flags if flag in KINDS), pulsar.ConsumerType.Exclusive)
+                start = pulsar.InitialPosition.Latest if "latest" in flags else pulsar.InitialPosition.Earliest
                 self.consumers[name] = self.client.subscribe(
                     topic,
                     name,
                     kind,
-                    initial_position=pulsar.InitialPosition.Earliest,
+                    initial_position=start,
+                    batch_index_ack_enabled="indexes" in flags,
                     is_read_compacted="compacted" in flags,
                     negative_ack_redelivery_delay_ms=100,
                 )
             case ["close", name]:
                 self.consumers[name].close()
             case ["send", name, "-", *messages]:
-                for text in messages:
-                    self.producers[name].send(text.encode(), partition_key=text)
+                receipts = [self.send(name, text) for text in messages]
+                self.producers[name].flush()
+                failures = [receipt.result() for receipt in receipts if receipt.result() != pulsar.Result.Ok]
+                if failures:
+                    return f"error {failures}"
             case ["ack", name, "-", *messages]:
                 for text in messages:
                     self.consumers[name].acknowledge(self.received[name, text])
@@ -52,6 +70,18 @@ class Steps:
             case _:
                 raise ValueError(f"unknown step {words}")
         return ""
+
+    def send(self, name: str, text: str) -> Future[pulsar.Result]:
+        flags = self.flags[name]
+        receipt: Future[pulsar.Result] = Future()
+        self.producers[name].send_async(
+            text.encode(),
+            lambda result, _: receipt.set_result(result),
+            partition_key=text if "keys" in flags else None,
+            sequence_id=int(re.sub(r"\D", "", text)) if "ids" in flags else None,
+            deliver_after=timedelta(hours=1) if "delayed" in flags else None,
+        )
+        return receipt
 
     def receive(self, name: str, millis: int) -> str:
         try:

@@ -70,11 +70,12 @@ fn check_files(workspace: &Workspace, problems: fn(&Files) -> Vec<String>) -> Re
     Ok(())
 }
 
-/// Compares the committed protobuf code with what the proto files generate.
+/// Compares the committed protobuf code and the page of warnings with what their sources generate.
 pub fn protobuf(workspace: &Workspace, report: &mut Report) {
-    report.step("the protobuf code is up to date", || {
-        crate::generate::protobuf(workspace, &["--check"])
-    });
+    report.step(
+        "the protobuf code and the page of warnings are up to date",
+        || crate::generate::protobuf(workspace, &["--check"]),
+    );
 }
 
 /// Runs clippy at low priority.

@@ -29,7 +29,10 @@ pub fn write(workspace: &Workspace, report: &mut Report) {
             )?)
         });
     }
-    report.step("the protobuf code is written", || protobuf(workspace, &[]));
+    report.step(
+        "the protobuf code and the page of warnings are written",
+        || protobuf(workspace, &[]),
+    );
 }
 
 /// Runs `xtask/codegen`, from the test build if there is one.

@@ -21,6 +21,7 @@ mod tenants;
 mod top;
 mod topics;
 mod transactions;
+mod warnings;
 mod why;
 
 use crate::endpoint::BrokerOptions;
@@ -36,6 +37,8 @@ use std::process::ExitCode;
 pub enum AdminCommand {
     /// Explain why messages are not delivered or producers are blocked
     Why(why::Arguments),
+    /// List the mistakes of applications that will lose, repeat or reorder messages
+    Warnings(warnings::Arguments),
     /// Show subscription backlogs and the estimated time to drain them
     Lag(lag::Arguments),
     /// Show live rates, lag and stalled subscriptions
@@ -99,6 +102,7 @@ impl<Verb: Subcommand> Noun<Verb> {
 pub fn run(command: AdminCommand) -> ExitCode {
     match command {
         AdminCommand::Why(it) => why::run(&it),
+        AdminCommand::Warnings(it) => warnings::run(&it),
         AdminCommand::Lag(it) => lag::run(&it),
         AdminCommand::Top(it) => top::run(&it),
         AdminCommand::PulsarAdmin(it) => pulsar_admin::run(it),

@@ -46,6 +46,8 @@ pub enum Outcome {
 pub struct RoundStats {
     /// Messages that were not kept.
     pub removed: u64,
+    /// Those of them that had no key.
+    pub keyless: u64,
     /// Bytes read, by both passes.
     pub bytes_read: u64,
     /// Bytes written.
@@ -217,6 +219,7 @@ impl Round {
             true => passes.copy(horizon_of(self.previous), &mut self.summary, log),
         }
         self.stats.removed += std::mem::take(&mut passes.selection.removed);
+        self.stats.keyless += std::mem::take(&mut passes.selection.keyless);
         passes.source.read_ahead(log);
         if passes.source.has_records() && passes.pending_bytes < PENDING_BYTES_MAX {
             self.runnable_since = Some(log.now());

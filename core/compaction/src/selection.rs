@@ -35,6 +35,8 @@ pub(crate) struct Selection {
     has_opaque: bool,
     /// The number of messages that new consumers no longer receive.
     pub removed: u64,
+    /// Those of them that had no key.
+    pub keyless: u64,
     /// The number of entries that new consumers receive.
     pub entries: u64,
     /// The last message that they receive.
@@ -77,6 +79,7 @@ impl Selection {
             copied: Pass::default(),
             has_opaque: false,
             removed: 0,
+            keyless: 0,
             entries: 0,
             last: None,
             last_tombstone: None,
@@ -155,7 +158,9 @@ impl Selection {
             Content::Chunk { key, uuid, is_last } => {
                 self.copied.number += u32::from(is_new && is_last && key.is_some());
                 let copy = self.copy_chunk(record, key, uuid, is_last, is_new);
-                self.removed += u64::from(is_last && copy.is_none());
+                let is_removed = is_last && copy.is_none();
+                self.removed += u64::from(is_removed);
+                self.keyless += u64::from(is_removed && key.is_none());
                 if is_last && copy.is_some() {
                     self.last = Some(last);
                 }
@@ -191,6 +196,7 @@ impl Selection {
         }
         let was_counted = message.deletes_key() && record.tombstones.is_some();
         self.removed += u64::from(decision != Decision::Keep && !was_counted);
+        self.keyless += u64::from(decision == Decision::Remove && message.key.is_none() && is_new);
         decision != Decision::Remove
     }
 

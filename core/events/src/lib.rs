@@ -14,6 +14,7 @@ pub mod cursor_role;
 pub mod dead_letter;
 mod defaults;
 pub mod error;
+pub mod library;
 pub mod log;
 pub mod offload;
 pub mod owner;

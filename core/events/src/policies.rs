@@ -82,6 +82,8 @@ pub struct Policies {
     pub replication: Option<Remotes>,
     /// `replicatorDispatchRate`, per replicator.
     pub replicator_rate: Option<Rate>,
+    /// `silenced_warnings`: the names of codes. The broker applies it, not the topic.
+    pub silenced_warnings: Option<Vec<String>>,
     /// The migration target, if the namespace or cluster is marked `migrated`.
     pub migrated_to: Option<ClusterUrl>,
     /// The topic keeps all data until a takeover or a restore is finished. That

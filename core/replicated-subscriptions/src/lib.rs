@@ -196,16 +196,23 @@ impl SnapshotController {
     }
 
     /// Abandons old snapshots. They are repeated only for a consumer, or the markers would keep an
-    /// idle topic loaded forever.
-    pub fn expire(&mut self, now: Instant, timeout: Duration, has_consumers: bool) {
-        let before = self.pending.len();
-        (self.pending).retain(|_, pending| now < pending.started.after(timeout));
-        let expired = before - self.pending.len();
-        if expired > 0 {
-            self.stats.timed_out += expired as u64;
+    /// idle topic loaded forever. Returns the clusters that have not answered.
+    pub fn expire(
+        &mut self,
+        now: Instant,
+        timeout: Duration,
+        has_consumers: bool,
+    ) -> BTreeSet<String> {
+        let mut silent = BTreeSet::new();
+        let is_old =
+            |_: &String, pending: &mut PendingSnapshot| pending.started.after(timeout) <= now;
+        for (_, pending) in self.pending.extract_if(.., is_old) {
+            self.stats.timed_out += 1;
             self.is_responsive = false;
             self.is_snapshot_wanted |= has_consumers;
+            silent.extend(pending.missing);
         }
+        silent
     }
 
     /// Starts a snapshot if one is wanted and allowed, and sets the next deadline. `id` must be

@@ -72,6 +72,8 @@ pub enum SessionEffect {
         /// The partition count.
         partitions: u32,
     },
+    /// Record a client's mistake on a topic.
+    Warn(TopicName, Box<hulse_warnings::Warning>),
     /// End a watch started by `ListTopics`. All watches end when the session closes.
     EndWatch {
         /// The watcher's id.

@@ -1,11 +1,10 @@
 //! The client's identity and capabilities, from CONNECT.
 
-mod library;
-
 use crate::authorization::Principal;
 use hulse_events::ChunkHabits;
+use hulse_events::library::{Library, LibraryName};
 use hulse_events::replication::LINK_VERSION_SUFFIX;
-use library::{Library, Name};
+use hulse_warnings::{Code, Warning};
 
 /// The newest protocol version this broker speaks.
 pub(crate) const PROTOCOL_VERSION: i32 = 21;
@@ -55,6 +54,11 @@ impl Peer {
         self.protocol_version = protocol_version;
     }
 
+    /// A warning about one of its producers or consumers, whose name a session does not keep.
+    pub fn warning(&self, code: Code) -> Warning {
+        Warning::new(code).client("", &self.client_version, &self.address)
+    }
+
     pub fn supports_ping(&self) -> bool {
         self.protocol_version >= 1
     }
@@ -62,7 +66,7 @@ impl Peer {
     /// `Expectation:` pulsar-rs treats the broker's CLOSE_PRODUCER as an unexpected response and
     /// never notifies its producer. It does handle a closed connection.
     pub fn supports_close_producer(&self) -> bool {
-        self.protocol_version >= 5 && self.library.name != Name::PulsarRs
+        self.protocol_version >= 5 && self.library.name != LibraryName::PulsarRs
     }
 
     pub fn supports_close_consumer(&self) -> bool {
@@ -73,67 +77,68 @@ impl Peer {
     /// assigned URL the consumer can resubscribe first, on the same connection with the same id,
     /// and is then unregistered and hangs. A lookup delays it enough.
     pub fn supports_assigned_consumer_url(&self) -> bool {
-        self.library.name != Name::Go
+        self.library.name != LibraryName::Go
     }
 
     /// `Expectation:` in the C++ client before 4.1, which Python and Node.js wrap, a seek never
     /// returns if its response arrives while the consumer is subscribing again.
     pub fn may_resubscribe_during_seek(&self) -> bool {
-        !self.library.is_before(Name::Cpp, (4, 1))
+        !self.library.is_before(LibraryName::Cpp, (4, 1))
     }
 
     /// `Expectation:` the Go client looks a transaction coordinator up again only when its
     /// connection closes.
     pub fn follows_coordinators(&self) -> bool {
-        self.library.name != Name::Go
+        self.library.name != LibraryName::Go
     }
 
     /// `Expectation:` the Go client returns the joined or decrypted payload only if the entry states an
     /// uncompressed size. Otherwise it returns the entry's own bytes: the last chunk, or the ciphertext.
     pub fn needs_uncompressed_size(&self) -> bool {
-        self.library.name == Name::Go
+        self.library.name == LibraryName::Go
     }
 
     /// `Expectation:` the Go client takes a message without payload, properties and batch for a damaged
     /// one, and acknowledges it unseen.
     pub fn drops_empty_messages(&self) -> bool {
-        self.library.name == Name::Go
+        self.library.name == LibraryName::Go
     }
 
     /// `Expectation:` the Go client reconnects beside its loop of sends, and sometimes twice in a row. It
     /// can then send a pending entry twice on the new connection.
     pub fn doubles_resends(&self) -> bool {
-        self.library.name == Name::Go
+        self.library.name == LibraryName::Go
     }
 
     /// `Expectation:` the Go client numbers an unbatched message before it queues it, and sends it ahead
     /// of a batch that it has begun earlier.
     pub fn reorders_ids(&self) -> bool {
-        self.library.name == Name::Go
+        self.library.name == LibraryName::Go
     }
 
     /// `Expectation:` the C++ client fails a single send only for `ChecksumError`. After any other error it
     /// reconnects, and repeats that send and all later ones until they time out.
     pub fn repeats_refused_sends(&self) -> bool {
-        self.library.name == Name::Cpp
+        self.library.name == LibraryName::Cpp
     }
 
     /// `Expectation:` the C++ client keeps the first chunks of a message over a reconnect, and discards the
     /// message if it begins again under the same uuid. Under another, the old half just expires.
     pub fn keeps_half_messages(&self) -> bool {
-        self.library.name == Name::Cpp
+        self.library.name == LibraryName::Cpp
     }
 
     /// `Expectation:` each habit is as read in the library's source.
     pub fn chunk_habits(&self) -> ChunkHabits {
         let name = self.library.name;
         let is_link = self.client_version.ends_with(LINK_VERSION_SUFFIX);
-        let may_be_old_java = self.library.is_before(Name::Cpp, (2, 8));
+        let may_be_old_java = self.library.is_before(LibraryName::Cpp, (2, 8));
         ChunkHabits {
-            acks_each_chunk: is_link || matches!(name, Name::PulsarRs | Name::PulsarFlex),
-            acks_all_chunks_at_once: name == Name::Java,
-            drops_acked_ids: name == Name::Java || may_be_old_java,
-            needs_rising_ids: name == Name::Hulse && !is_link,
+            acks_each_chunk: is_link
+                || matches!(name, LibraryName::PulsarRs | LibraryName::PulsarFlex),
+            acks_all_chunks_at_once: name == LibraryName::Java,
+            drops_acked_ids: name == LibraryName::Java || may_be_old_java,
+            needs_rising_ids: name == LibraryName::Hulse && !is_link,
         }
     }
 
@@ -149,12 +154,18 @@ impl Peer {
     /// REACHED_END_OF_TOPIC and reconnect in a loop. Without it they just wait.
     pub fn supports_end_of_topic(&self) -> bool {
         self.protocol_version >= 9
-            && matches!(self.library.name, Name::Java | Name::PulsarRs | Name::Hulse)
+            && matches!(
+                self.library.name,
+                LibraryName::Java | LibraryName::PulsarRs | LibraryName::Hulse
+            )
     }
 
     /// `Expectation:` the Go client before 0.20 registers a consumer only between the SUBSCRIBE
     /// response and its first FLOW, and drops what arrives for it earlier.
     pub fn drops_early_commands(&self) -> bool {
-        self.library.is_before(Name::Go, (0, 20))
+        self.library.is_before(LibraryName::Go, (0, 20))
     }
 }
+
+#[cfg(test)]
+mod tests;

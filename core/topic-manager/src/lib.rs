@@ -164,6 +164,8 @@ pub enum ManagerEffect {
         /// The message.
         text: String,
     },
+    /// Pass news of a mistake to the broker's log of warnings.
+    Warning(TopicName, Box<hulse_warnings::Observation>),
     /// Start, change or stop a replicator.
     Replicator {
         /// The source topic.
@@ -503,6 +505,9 @@ impl TopicManager {
                     topic: name.clone(),
                     text,
                 }),
+                TopicEffect::Warning(observation) => {
+                    effects.push(ManagerEffect::Warning(name.clone(), observation))
+                }
                 TopicEffect::Inactive => effects.push(ManagerEffect::Inactive {
                     topic: name.clone(),
                 }),

@@ -10,6 +10,7 @@ use hulse_events::compaction::{CompactedLedger, CompactionRequest};
 use hulse_events::log::OpId;
 use hulse_events::{LogReply, LogRequest};
 use hulse_model::{Instant, Position};
+use hulse_warnings::{Code, Warning};
 use stats::CompactionStats;
 
 const DISK_FULL: &str = "the broker's disk is nearly full";
@@ -175,7 +176,11 @@ impl Compaction {
         };
         let (until, retention) = (*until, *retention);
         let outcome = input(round, ctx);
-        stats_of(ctx).add(&round.take_stats());
+        let work = round.take_stats();
+        stats_of(ctx).add(&work);
+        if work.keyless > 0 {
+            ctx.raise(Warning::new(Code::KeylessCompaction).count(work.keyless));
+        }
         match outcome? {
             Outcome::Committed(compacted) => {
                 self.start_round(Some(compacted), until, retention, ctx);

@@ -23,6 +23,7 @@ use hulse_events::{
 };
 use hulse_model::{ConsumerId, Instant, Now, Position, RequestId, SessionId};
 use hulse_replicated_subscriptions::SnapshotController;
+use hulse_warnings::{Code, Observation, Warning};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -104,6 +105,8 @@ pub(crate) struct SharedState {
     pub unknown_chunk: Option<Box<StoredEntry>>,
     /// A cursor moves here once the index knows the messages around.
     pub unknown_target: Option<Box<Position>>,
+    /// Dispatch has found a producer's mistake, and knows only its name.
+    pub warning_of_producer: Option<Box<Warning>>,
 }
 
 /// The purpose of a log operation in flight.
@@ -254,6 +257,35 @@ impl Context<'_> {
     /// Logs a message for the operator.
     pub fn report(&mut self, text: String) {
         self.effects.push(TopicEffect::Report { text });
+    }
+
+    /// Reports a mistake.
+    pub fn raise(&mut self, warning: Warning) {
+        self.observe(Observation::Raised(warning));
+    }
+
+    /// Takes back the warnings that match this one.
+    pub fn withdraw(&mut self, warning: Warning) {
+        self.observe(Observation::Withdrawn(warning));
+    }
+
+    pub fn observe(&mut self, observation: Observation) {
+        self.effects
+            .push(TopicEffect::Warning(Box::new(observation)));
+    }
+
+    /// Counts a warning again if it was just raised, and returns whether it was. That spares a run of
+    /// deliveries an allocation for each.
+    pub fn repeat(&mut self, code: Code, subscription: &str) -> bool {
+        if let Some(TopicEffect::Warning(last)) = self.effects.last_mut()
+            && let Observation::Raised(warning) = &mut **last
+            && warning.code == code
+            && warning.subscription.as_deref() == Some(subscription)
+        {
+            warning.count += 1;
+            return true;
+        }
+        false
     }
 }
 

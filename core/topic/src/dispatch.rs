@@ -28,6 +28,7 @@ mod redriving;
 pub(crate) mod stats;
 mod transactions;
 mod transfers;
+mod warnings;
 mod why;
 
 // The parts.

@@ -35,6 +35,8 @@ pub(crate) struct Ledgers {
     chunks: Option<Box<ChunkIndex>>,
     /// The last entry when the log was opened. Later entries were written since loading.
     sealed_to: Option<Position>,
+    /// Entries were deleted since the log was opened.
+    has_trimmed: bool,
     times: Box<Times>,
 }
 
@@ -60,6 +62,7 @@ impl Ledgers {
             sealed_to: entry_ranges.last(),
             entry_ranges,
             sizes: LedgerSizes::new(bytes),
+            has_trimmed: false,
             compacted: None,
             buffer: None,
             chunks: None,
@@ -209,9 +212,15 @@ impl Ledgers {
         self.message_counts.on_stored(position, messages, now.0);
     }
 
+    pub fn has_trimmed(&self) -> bool {
+        self.has_trimmed
+    }
+
     /// Drops the ledgers before that of `first`.
     pub fn on_trimmed(&mut self, first: Position) {
+        let oldest = self.entry_ranges.next_valid(Position::EARLIEST);
         self.entry_ranges.on_trimmed(first);
+        self.has_trimmed |= oldest.is_some_and(|oldest| !self.entry_ranges.contains(oldest));
         self.sizes.on_trimmed(first);
         if let Some((buffer, ranges)) = self.buffer_mut() {
             buffer.on_trimmed(ranges);

@@ -19,6 +19,7 @@ pub(crate) mod restore;
 mod routing;
 mod transactions;
 mod unloading;
+mod warnings;
 
 use crate::backlog::{Backlog, BacklogManager, BacklogView};
 use crate::compaction::Compaction;
@@ -32,7 +33,7 @@ use crate::stats::Inspector;
 use crate::subscription::Subscriptions;
 use crate::subscription::last_message_id::LastMessageLookup;
 use hulse_events::InactiveTopicMode;
-use hulse_model::{Instant, TopicName};
+use hulse_model::{Domain, Instant, TopicName};
 
 /// The components of a loaded topic.
 #[derive(Debug)]
@@ -52,6 +53,8 @@ pub(crate) struct LoadedTopic {
     last_message_lookup: Option<Box<LastMessageLookup>>,
     /// Some producer's next publish is a chunk that must wait.
     has_held_chunks: bool,
+    /// The broker may have the warning that nothing retains the messages, also from an earlier load.
+    may_warn_of_retention: bool,
     /// Admin clients waiting for the log to close.
     unloading: Vec<Caller>,
 }
@@ -83,6 +86,7 @@ impl LoadedTopic {
             termination: Termination::default(),
             last_message_lookup: None,
             has_held_chunks: false,
+            may_warn_of_retention: topic.domain() == Domain::Persistent,
             unloading: Vec::new(),
         }
     }
@@ -205,6 +209,7 @@ impl LoadedTopic {
         self.write_subscription_updates(ctx);
         self.index_dead_letters(ctx);
         self.redirect_caught_up_consumers(ctx);
+        self.finish_warnings(ctx);
     }
 
     /// The earliest deadline of any component.

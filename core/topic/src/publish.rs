@@ -12,6 +12,7 @@ mod producers;
 mod rate_limit;
 mod relayed;
 mod stats;
+mod warnings;
 
 use crate::context::ClientKey;
 use deduplication::Deduplication;

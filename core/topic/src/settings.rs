@@ -535,6 +535,17 @@ impl ProducerNameGenerator {
         self.topics.fetch_add(1, Ordering::Relaxed) << 40
     }
 
+    /// Whether a name has the form that this cluster's brokers generate.
+    pub(crate) fn may_have_generated(&self, name: &str) -> bool {
+        let cluster = self
+            .prefix
+            .rsplit_once('-')
+            .map_or("", |(cluster, _)| cluster);
+        let mut parts = name.rsplitn(3, '-');
+        let has_counter = parts.next().is_some_and(|it| it.parse::<u64>().is_ok());
+        has_counter && parts.nth(1) == Some(cluster)
+    }
+
     /// Returns a name that this generator has not returned before.
     pub fn next_name(&self) -> String {
         let counter = self.next.fetch_add(self.step, Ordering::Relaxed);

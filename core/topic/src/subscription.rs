@@ -25,6 +25,7 @@ pub(crate) mod subscribe_limits;
 mod timers;
 pub(crate) mod transactions;
 pub(crate) mod unsubscribe;
+mod warnings;
 
 use crate::TopicSettings;
 use crate::config::TopicConfig;

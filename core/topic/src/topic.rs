@@ -75,6 +75,8 @@ pub enum TopicEffect {
         /// The message: event, subject and consequence.
         text: String,
     },
+    /// Pass news of a mistake to the broker's log of warnings.
+    Warning(Box<hulse_warnings::Observation>),
     /// Start, change or stop a replicator.
     Replicator(Box<ReplicatorRequest>),
 }

@@ -213,6 +213,12 @@ impl Coordinator {
         Ok(())
     }
 
+    /// Whether this actor's transaction was aborted for its timeout.
+    #[must_use]
+    pub fn has_timed_out(&self, id: TxnId, actor: &Actor) -> bool {
+        matches!(self.table.outcome(id, actor), Ok(Some(Outcome::TimedOut)))
+    }
+
     fn decide(&mut self, id: TxnId, outcome: Outcome) {
         let record = self.change(id, Change::Decide(outcome));
         self.decisions.push_back((record, id));

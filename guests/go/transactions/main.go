@@ -22,12 +22,12 @@ const (
 )
 
 var (
-	client       pulsar.Client
-	producers    = map[string]pulsar.Producer{}
-	paddings     = map[string]string{}
-	hasKeys      = map[string]bool{}
-	consumers    = map[string]pulsar.Consumer{}
-	transactions = map[string]pulsar.Transaction{}
+	client        pulsar.Client
+	producers     = map[string]pulsar.Producer{}
+	paddings      = map[string]string{}
+	producerFlags = map[string][]string{}
+	consumers     = map[string]pulsar.Consumer{}
+	transactions  = map[string]pulsar.Transaction{}
 	// By consumer and message.
 	received = map[[2]string]pulsar.Message{}
 )
@@ -116,7 +116,13 @@ func openProducer(name, topic string, flags []string) (err error) {
 	options := pulsar.ProducerOptions{
 		Topic: topic, DisableBatching: !slices.Contains(flags, "batches"), BatchingMaxPublishDelay: time.Minute,
 	}
-	paddings[name], hasKeys[name] = "", slices.Contains(flags, "keys")
+	paddings[name], producerFlags[name] = "", flags
+	if slices.Contains(flags, "named") {
+		options.Name = name
+	}
+	if slices.Contains(flags, "by-key") {
+		options.BatcherBuilderType = pulsar.KeyBasedBatchBuilder
+	}
 	if slices.Contains(flags, "chunks") {
 		options.EnableChunking, options.ChunkMaxMessageSize = true, chunkBytes
 		paddings[name] = strings.Repeat(" ", 2*chunkBytes)
@@ -137,6 +143,12 @@ func subscribe(name, topic string, flags []string) (err error) {
 	if slices.Contains(flags, "shared") {
 		options.Type = pulsar.Shared
 	}
+	if slices.Contains(flags, "key-shared") {
+		options.Type = pulsar.KeyShared
+	}
+	if slices.Contains(flags, "latest") {
+		options.SubscriptionInitialPosition = pulsar.SubscriptionPositionLatest
+	}
 	consumers[name], err = client.Subscribe(options)
 	return err
 }
@@ -145,8 +157,17 @@ func send(ctx context.Context, name string, transaction pulsar.Transaction, mess
 	receipts := make(chan error, len(messages))
 	for _, text := range messages {
 		message := &pulsar.ProducerMessage{Payload: []byte(text + paddings[name]), Transaction: transaction}
-		if hasKeys[name] {
+		if slices.Contains(producerFlags[name], "keys") {
 			message.Key = text
+		}
+		if slices.Contains(producerFlags[name], "ids") {
+			message.SequenceID = new(int64)
+			if _, err := fmt.Sscanf(text, "%d", message.SequenceID); err != nil {
+				return err
+			}
+		}
+		if slices.Contains(producerFlags[name], "delayed") {
+			message.DeliverAfter = time.Hour
 		}
 		producers[name].SendAsync(ctx, message, func(_ pulsar.MessageID, _ *pulsar.ProducerMessage, err error) {
 			receipts <- err

@@ -6,6 +6,7 @@ import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import org.apache.pulsar.client.api.BatcherBuilder;
 import org.apache.pulsar.client.api.Consumer;
 import org.apache.pulsar.client.api.Message;
 import org.apache.pulsar.client.api.MessageId;
@@ -27,7 +28,7 @@ public final class TransactionSteps {
     private final String url;
     private final Map<String, Producer<String>> producers = new HashMap<>();
     private final Map<String, String> paddings = new HashMap<>();
-    private final Map<String, Boolean> hasKeys = new HashMap<>();
+    private final Map<String, List<String>> flags = new HashMap<>();
     private final Map<String, Consumer<String>> consumers = new HashMap<>();
     private final Map<String, Transaction> transactions = new HashMap<>();
     /** By consumer and message. */
@@ -60,15 +61,21 @@ public final class TransactionSteps {
                 client = connect();
             }
             case "producer" -> {
-                hasKeys.put(name, rest.contains("keys"));
+                flags.put(name, rest);
                 paddings.put(name, rest.contains("chunks") ? " ".repeat(2 * CHUNK_BYTES) : "");
-                producers.put(name, client.newProducer(Schema.STRING).topic(words[2])
+                var builder = client.newProducer(Schema.STRING).topic(words[2]);
+                if (rest.contains("named")) {
+                    builder.producerName(name);
+                }
+                producers.put(name, builder
+                        .batcherBuilder(rest.contains("by-key") ? BatcherBuilder.KEY_BASED : BatcherBuilder.DEFAULT)
                         .enableBatching(rest.contains("batches")).batchingMaxPublishDelay(1, TimeUnit.MINUTES)
                         .enableChunking(rest.contains("chunks")).chunkMaxMessageSize(CHUNK_BYTES).create());
             }
             case "consumer" -> consumers.put(name, client.newConsumer(Schema.STRING).topic(words[2])
-                    .subscriptionName(name).subscriptionInitialPosition(SubscriptionInitialPosition.Earliest)
-                    .subscriptionType(rest.contains("shared") ? SubscriptionType.Shared : SubscriptionType.Exclusive)
+                    .subscriptionName(name).subscriptionType(subscriptionType(rest))
+                    .subscriptionInitialPosition(rest.contains("latest")
+                            ? SubscriptionInitialPosition.Latest : SubscriptionInitialPosition.Earliest)
                     .enableBatchIndexAcknowledgment(rest.contains("indexes")).isAckReceiptEnabled(true)
                     .readCompacted(rest.contains("compacted")).negativeAckRedeliveryDelay(100, TimeUnit.MILLISECONDS)
                     .acknowledgmentGroupTime(0, TimeUnit.SECONDS).subscribe());
@@ -115,6 +122,13 @@ public final class TransactionSteps {
         return "";
     }
 
+    private static SubscriptionType subscriptionType(List<String> flags) {
+        if (flags.contains("key-shared")) {
+            return SubscriptionType.Key_Shared;
+        }
+        return flags.contains("shared") ? SubscriptionType.Shared : SubscriptionType.Exclusive;
+    }
+
     private PulsarClient connect() throws Exception {
         return PulsarClient.builder().serviceUrl(url).enableTransaction(true).build();
     }
@@ -137,8 +151,14 @@ public final class TransactionSteps {
         List<Future<MessageId>> receipts = new ArrayList<>();
         for (String message : messages) {
             var builder = transaction == null ? producer.newMessage() : producer.newMessage(transaction);
-            if (hasKeys.get(name)) {
+            if (flags.get(name).contains("keys")) {
                 builder.key(message);
+            }
+            if (flags.get(name).contains("ids")) {
+                builder.sequenceId(Long.parseLong(message.replaceAll("\\D", "")));
+            }
+            if (flags.get(name).contains("delayed")) {
+                builder.deliverAfter(1, TimeUnit.HOURS);
             }
             receipts.add(builder.value(message + paddings.get(name)).sendAsync());
         }

@@ -23,6 +23,7 @@ mod problems;
 mod rest;
 mod self_check;
 mod stats;
+mod warnings;
 mod workflows;
 
 use authorization::Authorizer;

@@ -24,6 +24,7 @@ mod topics;
 mod totals;
 mod transactions;
 mod varint_vec;
+mod warnings;
 
 pub(crate) use totals::as_json;
 
@@ -111,6 +112,7 @@ impl MetricsManager {
         }
         cluster::add_cluster_metrics(broker, &mut samples, &mut histograms).await;
         schemas::write_schema_metrics(&broker.schema_metrics().await, &labels, &mut histograms);
+        warnings::write(broker, &labels, &mut histograms);
         if let Some(authenticator) = broker.authenticator() {
             authenticator.write_metrics(&labels, &mut histograms);
         }

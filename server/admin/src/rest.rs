@@ -50,6 +50,7 @@ mod topic_properties;
 mod topic_stats;
 mod topics;
 mod transactions;
+mod warnings;
 pub(crate) mod websocket;
 mod why;
 
@@ -107,6 +108,7 @@ pub fn routes() -> Vec<Route> {
         topic_stats::declare,
         topics::declare,
         transactions::declare,
+        warnings::declare,
         websocket::declare,
         why::declare,
     ] {

@@ -81,6 +81,8 @@ pub struct BrokerContext {
     pub description: [(&'static str, String); 2],
     /// The topics that are due for deletion.
     pub inactive_topics: crate::inactive_topics::InactiveTopics,
+    /// The mistakes that this broker has seen.
+    pub warnings: Arc<crate::warnings::Warnings>,
     /// Notified when an admin asks the broker to stop.
     pub shutdown_request: tokio::sync::Notify,
     /// I/O layer metrics.

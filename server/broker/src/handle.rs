@@ -17,6 +17,7 @@ pub use crate::pipe::Pipe;
 pub use crate::remote_calls::{RemoteCall, RemoteCalls};
 pub use crate::sockets::Port;
 pub use crate::topic_admin_client::{LastMessage, NewMessage, TopicAdminClient};
+pub use crate::warnings::Warnings;
 pub use hulse_connection::split_hosts;
 pub use hulse_ledger_store::ReplicationStats;
 pub use hulse_managed_ledger::offload::OffloadSettings;

@@ -44,6 +44,7 @@ mod resources_client;
 mod shard_client;
 mod topic_admin_client;
 mod unacked_monitor;
+mod warnings;
 
 mod counters;
 mod histogram;

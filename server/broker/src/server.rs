@@ -210,7 +210,10 @@ impl Broker {
             crate::metadata::coordinators::create(&metadata, &settings.cluster, count).await?;
         }
         let remotes = Arc::new(Endpoints::new(&settings, metadata.clone())?);
-        let policies = PolicyNotifier::start(&metadata, &settings, inboxes.clone()).await?;
+        let warnings = Arc::default();
+        let policies =
+            PolicyNotifier::start(&metadata, &settings, inboxes.clone(), Arc::clone(&warnings))
+                .await?;
         let memory = Arc::new(MemoryManager::new(settings.publish_buffer_bytes));
         let registry = Arc::new(SessionRegistry::new(Arc::clone(&memory)));
         let sessions = Arc::clone(&registry);
@@ -272,6 +275,7 @@ impl Broker {
             inactive_topics: crate::inactive_topics::InactiveTopics::new(),
             shutdown_request: Default::default(),
             refusals: Default::default(),
+            warnings,
             ledgers: Arc::clone(&storage.ledgers),
             offloader: components::new_offloader(&settings, &storage),
             shard_client,
@@ -472,6 +476,7 @@ fn start_shards(
             offloader: Arc::clone(&context.offloader),
             metadata: Arc::clone(&storage.metadata),
             shard_client: Arc::clone(&context.shard_client),
+            warnings: Arc::clone(&context.warnings),
             clock: context.clock.clone(),
             counters: Arc::clone(&context.counters),
         };

@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use hulse_client::gateway::{Demand, hand_back, held_bytes, shrink};
 use hulse_client::{Consumer, ErrorKind, Message, MessageId};
+use hulse_warnings::{Code, Warning};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -193,6 +194,18 @@ impl ConsumerEndpoint {
         }
     }
 
+    /// The error does not say from which of several topics the message is.
+    fn warn_of_oversized(&self, id: MessageId) {
+        let warning = Warning::new(Code::OversizedMessage).detail(format!("message {id}"));
+        let (topic, warning) = match &self.source {
+            Source::Topic(topic, subscription) => (topic, warning.subscription(subscription)),
+            Source::Reader(topic) => (topic, warning),
+            Source::Topics(_) => return,
+        };
+        let broker = &self.gateway.broker;
+        broker.warnings.raise(topic, warning, broker.now());
+    }
+
     /// An ack can only fail if its message is delivered again, and the protocol has no answer for it.
     fn answer(&mut self, id: MessageId, is_ack: bool) {
         match (self.unanswered.remove(&id), &self.source) {
@@ -285,7 +298,10 @@ impl Endpoint for ConsumerEndpoint {
             if error.kind() == ErrorKind::MessageTooLarge {
                 let code = match self.account.has_lacked_turn() {
                     true => CloseCode::SERVICE_OVERLOAD,
-                    false => CloseCode::MESSAGE_TOO_BIG,
+                    false => {
+                        self.warn_of_oversized(id);
+                        CloseCode::MESSAGE_TOO_BIG
+                    }
                 };
                 return Poll::Ready(Err(Close::new(code, reason)));
             }

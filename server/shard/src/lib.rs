@@ -36,7 +36,10 @@ use bundles::{Release, fence_log_write};
 use dead_letters::route_event;
 use hulse_dead_letter::{DeadLetterInput, DeadLetterProducer};
 use hulse_events::transactions::{TxnCall, TxnResult, coordinator_of};
-use hulse_events::{LogReply, Policies, SessionEvent, ToSession, ToTopic, TopicCommand};
+use hulse_events::{
+    LogReply, LogRequest, Policies, SessionEvent, ToSession, ToTopic, TopicCommand,
+};
+use hulse_managed_ledger::formats::label::are_names_too_long;
 use hulse_managed_ledger::offload::{OffloadReply, OffloadRequest};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
@@ -46,6 +49,7 @@ use hulse_schema_registry::Registry;
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use hulse_topic_log::{Effect as TopicLogEffect, Settings as TopicLogSettings, TopicLogs};
 use hulse_topic_manager::{ManagerEffect, ManagerInput, TopicManager};
+use hulse_warnings::{Code, Observation, Warning};
 use leases::Leases;
 use policy_loader::{PolicyChange, PolicyLoader};
 use retention_policies::RetentionTracker;
@@ -163,6 +167,8 @@ pub struct ShardOutputs {
     pub inactive: Vec<TopicName>,
     /// Log messages for the operator, with their topic.
     pub reports: Vec<(TopicName, String)>,
+    /// For the broker's log of warnings, in order.
+    pub warnings: Vec<(TopicName, Observation)>,
     /// Topics that were `"loaded"` or `"deleted"`, for the operator's log.
     pub notices: Vec<(TopicName, &'static str)>,
     /// Responses to shard requests.
@@ -226,7 +232,7 @@ enum Work {
     Call(TopicName, Box<TxnCall>),
     CallResult(u64, TxnResult),
     Replication(ReplicationInput),
-    Log(TopicName, hulse_events::LogRequest),
+    Log(TopicName, LogRequest),
 }
 
 impl Shard {
@@ -464,6 +470,7 @@ impl Shard {
                 }
                 Work::Log(mut topic, mut request) => {
                     if self.requires_leases {
+                        warn_of_long_names(&topic, &request, outputs);
                         match self.admit_log_request(topic, request, outputs) {
                             Some(admitted) => (topic, request) = admitted,
                             None => continue,
@@ -496,6 +503,9 @@ impl Shard {
                 }
                 ManagerEffect::Log { topic, request } => {
                     self.work.push_back(Work::Log(topic, request))
+                }
+                ManagerEffect::Warning(topic, observation) => {
+                    outputs.warnings.push((topic, *observation))
                 }
                 ManagerEffect::Inactive { topic } => outputs.inactive.push(topic),
                 ManagerEffect::Replicator { topic, request } => {
@@ -535,6 +545,17 @@ impl Shard {
                 }
             }
         }
+    }
+}
+
+/// Only a cluster is restored from the labels of its ledgers.
+fn warn_of_long_names(topic: &TopicName, request: &LogRequest, outputs: &mut ShardOutputs) {
+    if let LogRequest::CreateCursor { name, .. } = request
+        && are_names_too_long(topic, name)
+    {
+        let warning = Warning::new(Code::LongNames).subscription(name);
+        let observation = Observation::Raised(warning);
+        outputs.warnings.push((topic.clone(), observation));
     }
 }
 

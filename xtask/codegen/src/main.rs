@@ -1,7 +1,10 @@
-//! Generates `src/generated` from `proto` in each crate that has proto files. With `--check`, fails
-//! instead if the two differ. The code is committed, so that no build waits for the generator.
+//! Generates `src/generated` from `proto` in each crate that has proto files, and the page of
+//! warnings. With `--check`, fails instead if one is out of date.
+//!
+//! The code is committed, so that no build waits for the generator.
 
 mod pulsar;
+mod warnings;
 
 use anyhow::{Result, ensure};
 use prost_build::Config;
@@ -30,16 +33,21 @@ fn main() -> Result<()> {
             let committed = Path::new(folder)
                 .join("src/generated")
                 .join(file.file_name());
-            let code = fs::read(file.path())?;
-            if fs::read(root.join(&committed)).ok().as_ref() != Some(&code) {
-                ensure!(
-                    !is_check,
-                    "{} is out of date; run `cargo xtask generate`",
-                    committed.display()
-                );
-                fs::write(root.join(committed), code)?;
-            }
+            update(&root, &committed, &fs::read(file.path())?, is_check)?;
         }
+    }
+    let page = warnings::page(&fs::read_to_string(root.join(warnings::PAGE))?)?;
+    update(&root, Path::new(warnings::PAGE), page.as_bytes(), is_check)
+}
+
+fn update(root: &Path, committed: &Path, contents: &[u8], is_check: bool) -> Result<()> {
+    if fs::read(root.join(committed)).ok().as_deref() != Some(contents) {
+        ensure!(
+            !is_check,
+            "{} is out of date; run `cargo xtask generate`",
+            committed.display()
+        );
+        fs::write(root.join(committed), contents)?;
     }
     Ok(())
 }

@@ -68,9 +68,11 @@ impl Api {
 
     /// Gets a route that Apache Pulsar lacks.
     pub fn get_extension(&self, route: &str, rest: &str) -> Result<Value> {
+        let path = format!("/hulse/{route}/{rest}");
         let response = self
             .client
-            .send(Method::GET, &format!("/hulse/{route}/{rest}"), None)?;
+            .send(Method::GET, path.trim_end_matches('/'), None)?;
+        log_warning(&response);
         if response.0 == 404 && !response.2.starts_with(b"{") {
             let text = format!("the broker returned HTTP 404; `{route}` needs Hulse");
             return Err(AdminError::new(exit::FAILED, text));
@@ -94,10 +96,7 @@ impl Api {
     /// The same with a body that is sent as it is.
     pub fn send_text(&self, method: Method, path: &str, body: Option<String>) -> Result<Value> {
         let response = self.client.send(method, &absolute(path), body)?;
-        if let Some(warning) = response.1.get(WARNING).and_then(|it| it.to_str().ok()) {
-            let text = warning.trim_start_matches("199 hulse ");
-            tracing::warn!("{}", text.trim_matches('"'));
-        }
+        log_warning(&response);
         parse(response)
     }
 
@@ -149,6 +148,13 @@ fn absolute(path: &str) -> String {
     match path.starts_with('/') {
         true => path.to_owned(),
         false => format!("/admin/v2/{path}"),
+    }
+}
+
+fn log_warning((_, headers, _): &HttpResponse) {
+    if let Some(warning) = headers.get(WARNING).and_then(|it| it.to_str().ok()) {
+        let text = warning.trim_start_matches("199 hulse ");
+        tracing::warn!("{}", text.trim_matches('"'));
     }
 }
 

@@ -40,6 +40,7 @@ fn reasons(arguments: &Arguments) -> Result<Report> {
         ("message", &arguments.message),
     ];
     let mut all = api.query_topic("why", topic, &query)?;
+    super::warnings::log_for(&api, topic, arguments.subscription.as_deref());
     all.iter_mut().for_each(add_partition);
     let report = Report::new(json!(all));
     Ok(match all.is_empty() {

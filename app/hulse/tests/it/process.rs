@@ -63,4 +63,5 @@ mod transactions;
 mod transcripts;
 mod values;
 mod waiting_dead_letters;
+mod warnings;
 mod websocket;

@@ -18,6 +18,15 @@ use hulse_model::{Position, TopicName};
 /// A bookie cuts a label at 512 bytes, or up to three earlier.
 const UNCUT_BYTES_MAX: usize = 509;
 
+/// What the rest of a label leaves for the names of a log and a cursor.
+const NAME_BYTES_MAX: usize = 415;
+
+/// Whether bookies may cut the labels of this cursor's ledgers.
+#[must_use]
+pub fn are_names_too_long(topic: &TopicName, cursor: &str) -> bool {
+    topic.persistence_name().len() + cursor.len() > NAME_BYTES_MAX
+}
+
 /// What a ledger holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Contents {

@@ -3,6 +3,7 @@
 use super::subscribe::ack_set;
 use crate::authorization::{Action, Resource};
 use crate::error_responses;
+use crate::interface::SessionEffect;
 use crate::pending::PendingRequest;
 use crate::session::{Context, Session};
 use hulse_events::transactions::{BatchSize, TxnAck, TxnId, TxnUse};
@@ -11,6 +12,7 @@ use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
+use hulse_warnings::Code;
 
 /// `Expectation:` pulsar-flex requests an ACK_RESPONSE for every ACK and waits ten seconds for it.
 /// Pulsar sends none for an unknown consumer; Hulse sends an error.
@@ -25,6 +27,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
     };
     if command.validation_error.is_some() {
         session.counters.acks_with_validation_error += 1;
+        warn_of_discard(session, ctx, &command);
     }
     if command.validation_error == Some(command_ack::ValidationError::ChecksumMismatch as i32) {
         // What is left of the command acknowledges nothing, and only gets its response.
@@ -76,6 +79,23 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
         })),
     };
     session.send_to_topic(ctx, &topic, ack);
+}
+
+fn warn_of_discard(session: &Session, ctx: &mut Context<'_>, command: &CommandAck) {
+    let reason = command.validation_error();
+    // The topic sends such an entry again.
+    if reason == command_ack::ValidationError::ChecksumMismatch {
+        return;
+    }
+    let consumer = session.consumers.ready(command.consumer_id());
+    if let (Some(consumer), Some(id)) = (consumer, command.message_id.first()) {
+        let position = Position::from_wire(id.ledger_id(), id.entry_id());
+        let warning = (session.peer.warning(Code::DiscardedMessage))
+            .subscription(&consumer.subscription)
+            .detail(format!("{} in message {position}", reason.as_str_name()));
+        let effect = SessionEffect::Warn(consumer.topic.clone(), Box::new(warning));
+        ctx.effects.push(effect);
+    }
 }
 
 fn batch_size(id: &hulse_pulsar_wire::proto::MessageIdData) -> BatchSize {

@@ -9,9 +9,11 @@ use crate::authorization::{Action, Resource};
 use crate::commands::{producer, subscribe};
 use crate::error_responses;
 use crate::handles::HandleState;
+use crate::interface::SessionEffect;
 use crate::pending::{OpId, PendingRequest};
 use crate::session::{Context, Session};
 use bytes::Bytes;
+use hulse_events::dead_letter::is_dead_letter_or_retry_topic;
 use hulse_events::{
     AddConsumer, AddProducer, BrokerError, CompatibilityStrategy, ErrorCode, SchemaData,
     SchemaPurpose, SchemaRequest, TopicCommand, VersionedSchema, schema_owner,
@@ -23,6 +25,7 @@ use hulse_pulsar_wire::proto::{
     CommandGetSchemaResponse, KeyValue, Schema,
 };
 use hulse_schema_registry::NONE;
+use hulse_warnings::Code;
 
 /// A request waiting for its schema version.
 #[derive(Debug)]
@@ -181,7 +184,10 @@ pub(crate) fn on_registry_response(
     };
     let version = match result {
         Ok(found) => found.map(|found| found.version),
-        Err(error) => return on_rejected(session, ctx, op_id, error),
+        Err(error) => {
+            warn_of_refused_dead_letter(session, ctx, &check, &error);
+            return on_rejected(session, ctx, op_id, error);
+        }
     };
     match check {
         SchemaCheck::Producer(topic, mut add, _) => {
@@ -195,6 +201,24 @@ pub(crate) fn on_registry_response(
             session.send_to_topic(ctx, &topic, TopicCommand::AddConsumer(add))
         }
         SchemaCheck::Create(..) => respond_to_get_or_create(session, ctx, op_id, Ok(version)),
+    }
+}
+
+/// A library only logs that it cannot move a message, and tries again for ever.
+fn warn_of_refused_dead_letter(
+    session: &Session,
+    ctx: &mut Context<'_>,
+    check: &SchemaCheck,
+    error: &BrokerError,
+) {
+    if error.code == ErrorCode::IncompatibleSchema
+        && check.schema().is_some()
+        && !matches!(check, SchemaCheck::Consumer(..))
+        && is_dead_letter_or_retry_topic(check.topic())
+    {
+        let warning = Box::new(session.peer.warning(Code::DeadLetterSchema));
+        let effect = SessionEffect::Warn(check.topic().clone(), warning);
+        ctx.effects.push(effect);
     }
 }
 

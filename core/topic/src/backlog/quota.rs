@@ -9,11 +9,13 @@ use super::{BacklogManager, BacklogView};
 use crate::context::{Context, PendingOp};
 use crate::dispatch::Cut;
 use crate::ledgers::time_search::publish_time;
+use crate::subscription::Subscriptions;
 use crate::subscription::admin::is_replicated;
 use hulse_events::{
     BacklogQuota, BacklogQuotaPolicy, ErrorCode, LogError, LogRequest, StoredEntry,
 };
 use hulse_model::{Instant, Position, WallTime};
+use hulse_warnings::Code;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -259,9 +261,16 @@ impl BacklogManager<'_> {
         let up_to = self.abort_transactions_up_to(up_to, "eviction", ctx);
         self.release_dead_letters(up_to, ctx);
         for name in names {
-            let moved = self
-                .subscriptions
-                .ack_up_to(self.ledgers, &name, up_to, Cut::Take, ctx);
+            let evict = |subscriptions: &mut Subscriptions, ctx: &mut Context<'_>| {
+                subscriptions.ack_up_to(self.ledgers, &name, up_to, Cut::Take, ctx)
+            };
+            let moved = self.subscriptions.warn_if_taken(
+                Code::EvictedMessages,
+                &name,
+                self.ledgers,
+                ctx,
+                evict,
+            );
             match moved {
                 Some(Ok(())) => ctx.report(format!(
                     "{}: subscription '{name}': evicted entries up to {up_to}: {reason}",

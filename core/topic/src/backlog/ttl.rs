@@ -8,7 +8,9 @@
 use super::BacklogManager;
 use super::age_search::AgeLimit;
 use crate::context::Context;
+use crate::subscription::Subscriptions;
 use hulse_model::Position;
+use hulse_warnings::Code;
 use std::sync::Arc;
 
 impl BacklogManager<'_> {
@@ -58,8 +60,16 @@ impl BacklogManager<'_> {
         let up_to = self.abort_transactions_up_to(up_to, "the TTL", ctx);
         self.release_dead_letters(up_to, ctx);
         for name in names {
-            self.subscriptions
-                .expire_up_to(self.ledgers, &name, up_to, ctx);
+            let expire = |subscriptions: &mut Subscriptions, ctx: &mut Context<'_>| {
+                subscriptions.expire_up_to(self.ledgers, &name, up_to, ctx)
+            };
+            self.subscriptions.warn_if_taken(
+                Code::ExpiredMessages,
+                &name,
+                self.ledgers,
+                ctx,
+                expire,
+            );
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::chunk_acks::ChunkAcks;
 use super::messages_per_entry::MessagesPerEntry;
 use super::permits::PermitCost;
+use super::warnings::ConsumerWatch;
 use crate::context::ClientKey;
 use hulse_events::{AddConsumer, ChunkHabits, Delivery, StoredEntry};
 use hulse_model::hash::murmur3_32;
@@ -70,6 +71,7 @@ pub(crate) struct Consumer {
     pub(super) last: LastActivity,
     pub(super) messages_per_entry: MessagesPerEntry,
     pub(super) info: ConsumerInfo,
+    pub(super) watch: ConsumerWatch,
 }
 
 /// Wall-clock times of the latest activity; 0 means never.
@@ -143,6 +145,7 @@ impl Consumer {
             totals: ConsumerTotals::default(),
             last: LastActivity::default(),
             messages_per_entry: MessagesPerEntry::default(),
+            watch: ConsumerWatch::new(&add.client_version),
             info: ConsumerInfo {
                 metadata: add.metadata,
                 client_version: add.client_version,

@@ -438,6 +438,7 @@ impl Dispatcher {
             self.totals.messages_out += u64::from(cost.batch_size);
             self.totals.bytes_out += bytes;
             self.consume_rate(messages, bytes, ctx);
+            self.inspect_delivery(at, &entry, &cost, ctx);
         }
         self.consumers
             .select(at)

@@ -59,6 +59,10 @@ impl KeyShared {
         }
     }
 
+    pub fn keeps_order(&self) -> bool {
+        !self.sharing.out_of_order
+    }
+
     pub fn hasher(&self) -> KeyHasher {
         self.selector.hasher()
     }

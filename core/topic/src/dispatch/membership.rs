@@ -59,6 +59,9 @@ impl Dispatcher {
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
+        for client_key in client_keys {
+            self.inspect_departure(*client_key, ctx);
+        }
         if self
             .consumers
             .iter()

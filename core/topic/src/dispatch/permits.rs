@@ -33,6 +33,8 @@ pub(crate) struct PermitCost {
     pub message_bytes: u32,
     /// Earliest delivery time, in Unix milliseconds.
     pub due_ms: Option<u64>,
+    /// The publish time by the producer's clock, in Unix milliseconds.
+    pub published_ms: Option<u64>,
     /// Sticky key hash; 0 if not computed.
     pub hash: u16,
 }
@@ -46,6 +48,7 @@ impl PermitCost {
         is_chunk: false,
         message_bytes: 0,
         due_ms: None,
+        published_ms: None,
         hash: 0,
     };
 
@@ -127,6 +130,7 @@ pub(crate) fn compute_cost(
             due_ms: metadata
                 .deliver_at_time_ms
                 .and_then(|due_ms| u64::try_from(due_ms).ok()),
+            published_ms: Some(metadata.publish_time_ms),
             hash: hasher.map_or(0, |hasher| hasher.hash(&metadata.sticky_key())),
         }),
     }

@@ -30,6 +30,8 @@ pub(crate) struct SubscriptionTotals {
     pub bytes_out: u64,
     pub last_flow_at: WallTime,
     pub mark_delete_advanced_at: WallTime,
+    /// It was created after stored messages, and has not been moved since.
+    pub has_missed_start: bool,
     /// Messages dropped for lack of permits (non-persistent topics).
     pub messages_dropped: u64,
     /// Number of expired entries. `expired_at` is the time of the last expiry.
@@ -76,6 +78,7 @@ impl Dispatcher {
         SubscriptionStats {
             name: self.name.to_string(),
             is_durable: self.cursor().is_durable(),
+            has_missed_start: self.totals.has_missed_start,
             kind: self.kind(),
             mark_delete: self.cursor().mark_delete(),
             persisted_mark_delete: Position::EARLIEST,

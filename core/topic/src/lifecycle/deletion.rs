@@ -9,6 +9,7 @@ use hulse_events::{
     AdminOp, AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent,
 };
 use hulse_model::{RequestId, SessionId};
+use hulse_warnings::Observation;
 
 /// A pending deletion request.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +38,14 @@ impl Lifecycle {
             caller: Some((session, request_id)),
             force,
         }));
+        // The warnings of an inactive topic say why its messages are gone.
+        let inactivity = self.retained.inactivity();
+        if inactivity.is_none_or(|it| it.reported_at.is_none()) {
+            ctx.observe(Observation::TopicDeleted);
+        }
+        if let Some(loaded) = self.loaded() {
+            loaded.report_abandoned_consumers(ctx);
+        }
         self.evict_clients("The topic is being deleted", ctx);
         match &self.state {
             State::Unloaded => self.open_for_deletion(ctx),

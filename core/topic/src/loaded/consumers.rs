@@ -16,6 +16,7 @@ use hulse_events::{
     AddConsumer, ErrorCode, InitialPosition, LogError, MigratedClient, SeekTarget, SessionEvent,
 };
 use hulse_model::SessionId;
+use hulse_warnings::{Code, Warning};
 
 impl LoadedTopic {
     /// `live_session` has just passed a liveness probe, so a conflict with one of its consumers is
@@ -59,7 +60,14 @@ impl LoadedTopic {
                 if add.is_replicated {
                     cursor = mark_replicated(cursor);
                 }
-                self.create_and_wait(add.subscription.clone(), cursor, pending(add), ctx);
+                let name = add.subscription.clone();
+                let is_late =
+                    add.start_rollback_seconds.is_none() && self.starts_after_messages(&cursor);
+                let warning = self.warning_of_missed_start(&add).filter(|_| is_late);
+                self.create_and_wait(name.clone(), cursor, pending(add), ctx);
+                if is_late {
+                    self.subscriptions.note_missed_start(&name, warning, ctx);
+                }
             }
             ConsumerAdmission::CreateSubscription => {
                 match self
@@ -245,6 +253,7 @@ impl LoadedTopic {
         target: SeekTarget,
         ctx: &mut Context<'_>,
     ) {
+        self.subscriptions.withdraw_at_seek(name, ctx);
         self.subscriptions
             .begin_seek(&self.ledgers, name, caller, target, ctx);
         self.continue_seek(name, ctx);
@@ -323,6 +332,12 @@ impl LoadedTopic {
         caller: Option<Caller>,
         ctx: &mut Context<'_>,
     ) {
+        if caller.is_none() {
+            self.subscriptions
+                .warn_of_deleted_backlog(name, &self.ledgers, ctx);
+        }
+        // One that is created again with the right position starts without the warning.
+        ctx.withdraw(Warning::new(Code::LateSubscription).subscription(name));
         let Some(removed) = self.subscriptions.remove_subscription(name, ctx) else {
             return;
         };

@@ -137,12 +137,16 @@ impl LoadedTopic {
         if !self.publisher.accepts_publish(ctx.config, client_key) {
             return ctx.send_event(session, SessionEvent::Dropped { producer_id });
         }
+        let turn = self.publisher.inspect_send(client_key, &publish, ctx);
         // A library has a producer of its own for dead letters, so the first entry shows what it is for.
-        if self.publisher.note_send(client_key)
+        if turn.is_first
             && let Some(origin) = hulse_dead_letter::moved_from(&publish.entry)
             && origin.base() != ctx.config.name.base()
         {
             self.mark_as_dead_letter_topic(ctx);
+        }
+        if turn.is_sampled {
+            self.inspect_retention(ctx);
         }
         match self
             .publisher

@@ -10,6 +10,7 @@ use hulse_events::InitialPosition;
 use hulse_model::Position;
 use hulse_model::name::NAME_BYTES_MAX;
 use hulse_replicated_subscriptions::{Marker, asks_for_snapshot};
+use hulse_warnings::{Code, Warning};
 use std::collections::BTreeSet;
 
 impl LoadedTopic {
@@ -85,9 +86,14 @@ impl LoadedTopic {
         let id = format!("{}-{op_id}", ctx.now.wall.0);
         let controller = ctx.snapshots();
         controller.review(remotes, |name| self.is_subscription_replicated(name));
-        controller.expire(now, settings.snapshot_timeout, has_consumers);
+        let silent = controller.expire(now, settings.snapshot_timeout, has_consumers);
         if let Some(request) = controller.start_if_due(id, are_connected, now, settings) {
             self.write_marker(request, None, ctx);
+        }
+        if !silent.is_empty() {
+            let clusters = Vec::from_iter(silent).join(", ");
+            let warning = Warning::new(Code::StaleSubscriptionPosition);
+            ctx.raise(warning.detail(format!("no answer from {clusters}")));
         }
     }
 
@@ -140,7 +146,10 @@ impl LoadedTopic {
             }) if cluster == origin => {
                 match (ctx.snapshots()).on_response(&id, (cluster, position), at, local, now) {
                     Some(request @ Marker::Request { .. }) => self.write_marker(request, None, ctx),
-                    Some(snapshot) => self.write_marker(snapshot, Some(local), ctx),
+                    Some(snapshot) => {
+                        self.write_marker(snapshot, Some(local), ctx);
+                        ctx.withdraw(Warning::new(Code::StaleSubscriptionPosition));
+                    }
                     None => {}
                 }
             }

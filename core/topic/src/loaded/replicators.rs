@@ -6,6 +6,7 @@ use crate::context::Context;
 use hulse_events::InitialPosition;
 use hulse_events::replication::{EDGE_REMOTE, ReplicatorUpdate};
 use hulse_model::Instant;
+use hulse_warnings::{Code, Warning};
 use std::time::Duration;
 
 /// How soon a topic that was closed with entries to replicate is loaded again.
@@ -66,7 +67,14 @@ impl LoadedTopic {
                     false => InitialPosition::Latest,
                 };
                 let cursor = self.backlog(config).cursor_at(start);
-                self.subscriptions.create_replicator(remote, cursor, ctx);
+                // With another cluster's replicator here, the stored messages may all be from there.
+                let is_late = self.starts_after_messages(&cursor)
+                    && self.publisher.link_producers().is_empty();
+                if let Some(name) = self.subscriptions.create_replicator(remote, cursor, ctx)
+                    && is_late
+                {
+                    ctx.raise(Warning::new(Code::LateReplication).subscription(&name));
+                }
             }
             if !config.is_non_persistent() {
                 self.backlog_manager(config).update_trim_position(ctx);

@@ -15,6 +15,7 @@ use hulse_events::{
 };
 use hulse_model::{Instant, Position, SessionId};
 use hulse_transactions::{Buffer, Coordinator, is_outcome_entry};
+use hulse_warnings::{Code, Warning};
 use std::time::Duration;
 
 /// How soon an unloaded coordinator with transactions is loaded again.
@@ -138,6 +139,15 @@ impl LoadedTopic {
             let coordinator = self
                 .coordinator
                 .get_or_insert_with(|| Box::new(Coordinator::new(id)));
+            if let TxnRequest::End {
+                id,
+                actor,
+                commit: true,
+            } = &request
+                && coordinator.has_timed_out(*id, actor)
+            {
+                ctx.raise(Warning::new(Code::LateCommit).detail(format!("transaction {id}")));
+            }
             return coordinator.handle((caller.client_key.0, caller.request_id), request, ctx);
         }
         match request {

@@ -9,6 +9,7 @@ use crate::subscription::state::Subscription;
 use hulse_events::{AdminResult, ErrorCode, SessionEvent};
 use hulse_model::{Instant, Position};
 use hulse_transactions::Buffer;
+use hulse_warnings::{Code, Warning};
 
 impl LoadedTopic {
     /// Returns whether clients can be admitted now. Cancels an idle unload that is still draining.
@@ -101,6 +102,10 @@ impl LoadedTopic {
 
     /// Closes consumers after their last chunk, and producers after their last receipt.
     pub(crate) fn shut_down(&mut self, ctx: &mut Context<'_>) {
+        // The next owner raises them again if they hold, and could not withdraw them here.
+        for code in [Code::UnretainedMessages, Code::StaleSubscriptionPosition] {
+            ctx.withdraw(Warning::new(code));
+        }
         self.subscriptions.close_consumers(
             &self.ledgers,
             |consumer_id| SessionEvent::CloseConsumer { consumer_id },
@@ -164,6 +169,7 @@ impl LoadedTopic {
         ctx: &mut Context<'_>,
     ) {
         self.subscriptions.stop_replicators(ctx);
+        ctx.withdraw(Warning::new(Code::EndlessBatch));
         (ctx.shared.unknown_chunk, ctx.shared.unknown_target) = (None, None);
         self.subscriptions.fail_requests(reason, ctx);
         if let Some(lookup) = &mut self.last_message_lookup {

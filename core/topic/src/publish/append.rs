@@ -93,12 +93,6 @@ impl Publisher {
         })
     }
 
-    /// Notes that a producer has sent an entry, and returns whether that is its first.
-    pub(crate) fn note_send(&mut self, client_key: ClientKey) -> bool {
-        let producer = self.producers.get_mut(client_key);
-        producer.is_some_and(|producer| !std::mem::replace(&mut producer.has_sent, true))
-    }
-
     /// Queues a publish that has passed the rate limiter. Returns false if it is rejected or a
     /// duplicate and therefore not sent to the log.
     pub(crate) fn append(
@@ -136,6 +130,10 @@ impl Publisher {
                     }
                 }
             }
+        }
+        let is_duplicate = matches!(append.skipped, Some(SkipReason::Duplicate));
+        if is_duplicate || append.identity.is_some() {
+            self.inspect_sequence_id(client_key, &publish, is_duplicate, ctx);
         }
         append.transaction = publish.transaction;
         self.enqueue(append, publish.entry, ctx)

@@ -113,6 +113,10 @@ pub(crate) enum EntryIdentity {
 }
 
 impl Deduplication {
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
     fn is_disabled(&self) -> bool {
         !self.is_enabled
     }

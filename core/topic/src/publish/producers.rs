@@ -5,6 +5,7 @@ use super::fencing::ExclusiveAccess;
 use super::inbound::{InboundReplicator, RelayKind};
 use super::rate_limit::ThrottledPublish;
 use super::relayed::Relay;
+use super::warnings::ProducerWatch;
 use crate::context::ClientKey;
 use hulse_collections::{SmallMap, SmallQueue};
 use hulse_events::{AccessMode, AddProducer};
@@ -21,7 +22,7 @@ pub(super) struct Producer {
     /// Counts the client's (re)connects.
     pub epoch: u64,
     pub access_mode: AccessMode,
-    pub has_sent: bool,
+    pub watch: ProducerWatch,
     /// It is a broker's, and sends dead letters whose order must hold.
     pub carries_dead_letters: bool,
     /// One of those has been refused, and no later one may overtake it.
@@ -74,7 +75,7 @@ impl Producer {
             user_provided_name: add.user_provided_name,
             epoch: add.epoch,
             access_mode: add.access_mode,
-            has_sent: false,
+            watch: ProducerWatch::new(&add.client_version),
             carries_dead_letters: add.carries_dead_letters,
             is_stopped: false,
             pending: 0,

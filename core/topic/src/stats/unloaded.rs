@@ -314,6 +314,7 @@ fn stats_of(unloaded: &UnloadedSubscription) -> SubscriptionStats {
     SubscriptionStats {
         name: unloaded.name.clone(),
         is_durable: true,
+        has_missed_start: counters.totals.has_missed_start,
         kind: None,
         mark_delete: Position::EARLIEST,
         persisted_mark_delete: Position::EARLIEST,

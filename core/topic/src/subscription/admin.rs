@@ -295,7 +295,11 @@ impl Subscriptions {
         entries: Option<u64>,
         ctx: &mut Context<'_>,
     ) {
+        let mut warning = None;
         self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
+            if let Some(first) = ledgers.first_unacked_message(subscription.cursor()) {
+                warning = subscription.dispatcher.warning_of_skip(first, view);
+            }
             let cut = if entries.is_some() {
                 Cut::Take
             } else {
@@ -307,6 +311,9 @@ impl Subscriptions {
                 None => Ok(()),
             }
         });
+        if let Some(warning) = warning.filter(|_| entries != Some(0)) {
+            ctx.raise(warning);
+        }
     }
 
     /// Pauses or resumes a subscription, or skips or releases its messages.
@@ -319,6 +326,7 @@ impl Subscriptions {
         ctx: &mut Context<'_>,
     ) {
         let ranges = ledgers.entry_ranges();
+        let mut warning = None;
         self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
             let dispatcher = &mut subscription.dispatcher;
             let position = match &control {
@@ -348,10 +356,18 @@ impl Subscriptions {
                         "Message {position} was sent in a transaction, which is still open"
                     ))
                 }
-                Control::Skip(position, index) => dispatcher.skip(position, index, view),
+                Control::Skip(position, index) => {
+                    let before = dispatcher.warning_of_skip(position, view);
+                    dispatcher.skip(position, index, view)?;
+                    warning = before;
+                    Ok(())
+                }
                 Control::Release(position) => dispatcher.release(position, view),
             }
         });
+        if let Some(warning) = warning {
+            ctx.raise(warning);
+        }
     }
 
     pub(crate) fn get_subscription_properties(

@@ -11,6 +11,7 @@ use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::cursor_role::CursorRole;
 use hulse_events::{CursorProperty, LogError};
 use hulse_model::Position;
+use hulse_warnings::{Code, Warning};
 
 const LEDGER_PROPERTY: &str = CursorProperty::CompactedLedger.key();
 
@@ -60,6 +61,9 @@ impl Subscriptions {
     /// Moves `__compaction` to the horizon. Returns true if it had to be created.
     pub(crate) fn follow_horizon(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) -> bool {
         let Some(found) = self.compaction_subscription() else {
+            if ledgers.has_trimmed() && ledgers.compacted().is_none() {
+                ctx.raise(Warning::new(Code::LateCompaction));
+            }
             let cursor = cursor_at_horizon(ledgers);
             return self.create_subscription_at(COMPACTION_SUBSCRIPTION, cursor, ctx);
         };

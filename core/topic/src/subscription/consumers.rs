@@ -100,6 +100,9 @@ impl Subscriptions {
             return;
         }
         self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
+            subscription
+                .dispatcher
+                .inspect_ack(client_key, kind, ids, ctx);
             let translated = subscription.dispatcher.translate_ack(ids, view);
             let ids = translated.as_deref().unwrap_or(ids);
             subscription.ack((client_key, request_id), kind, ids, view, ctx)

@@ -204,16 +204,16 @@ impl Subscriptions {
         })
     }
 
-    /// Creates a replicator's subscription from `cursor`, unless it exists.
+    /// Creates a replicator's subscription from `cursor`, unless it exists. Returns the name of a new durable one.
     pub(crate) fn create_replicator(
         &mut self,
         remote: &str,
         mut cursor: Cursor,
         ctx: &mut Context<'_>,
-    ) {
+    ) -> Option<String> {
         let name = cursor_name(remote);
         if self.get(&name).is_some() {
-            return;
+            return None;
         }
         if ctx.config.is_non_persistent() {
             let name: Arc<str> = name.into();
@@ -224,14 +224,15 @@ impl Subscriptions {
                 ctx.config.settings.replicators.rate,
             );
             self.by_name.insert(name, Box::new(subscription));
-            return;
+            return None;
         }
         if remote == EDGE_REMOTE {
             cursor.set_property(CURSOR_ID_PROPERTY, Some(ctx.now.wall.0.cast_signed()));
             // The first record then leaves no unsaved changes.
             cursor = Cursor::restore(&cursor.snapshot_bytes(), &[]).unwrap_or(cursor);
         }
-        self.create_subscription_at(&name, cursor, ctx);
+        self.create_subscription_at(&name, cursor, ctx)
+            .then_some(name)
     }
 
     /// Deletes the subscriptions of clusters that the policies no longer list.

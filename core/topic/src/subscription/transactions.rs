@@ -67,6 +67,9 @@ impl Subscriptions {
         self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
             let (sender, is_being_reset) =
                 ((session, ack.consumer_id), subscription.is_being_reset());
+            subscription
+                .dispatcher
+                .inspect_transactional_ack(sender, ack, ctx);
             let held =
                 subscription
                     .dispatcher

@@ -28,6 +28,7 @@ pub struct Fixture {
     pub dead_letter_requests: Vec<DeadLetterRequest>,
     /// How often the topic cancelled its unsent dead letters.
     pub inactive_reports: u32,
+    pub observations: Vec<hulse_warnings::Observation>,
     pub dead_letter_cancels: u32,
     pub reports: Vec<String>,
     pub replicator_requests: Vec<hulse_events::replication::ReplicatorRequest>,
@@ -68,6 +69,7 @@ impl Fixture {
             reload_at: None,
             dead_letter_requests: Vec::new(),
             inactive_reports: 0,
+            observations: Vec::new(),
             dead_letter_cancels: 0,
             reports: Vec::new(),
             replicator_requests: Vec::new(),
@@ -170,6 +172,7 @@ impl Fixture {
                     (self.unload_count, self.reload_at) = (self.unload_count + 1, due)
                 }
                 TopicEffect::LoadEnded(_) => {}
+                TopicEffect::Warning(observation) => self.observations.push(*observation),
                 TopicEffect::Inactive => self.inactive_reports += 1,
                 TopicEffect::Replicator(request) => self.replicator_requests.push(*request),
                 TopicEffect::Call(_) => unreachable!("the shard's tests cover transactions"),

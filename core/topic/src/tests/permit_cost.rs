@@ -18,6 +18,7 @@ fn cost(permits: u32, batch_size: u32, ack_set: Option<AckSet>) -> Disposition {
         is_chunk: false,
         message_bytes: 0,
         due_ms: None,
+        published_ms: Some(0),
         hash: 0,
     })
 }

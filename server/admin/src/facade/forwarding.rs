@@ -9,6 +9,7 @@ use super::topic_requests::{TopicCall, TopicReply, not_ready};
 use crate::http::error::{ApiError, ApiResult};
 use crate::overview::history::{Scope, Series};
 use crate::overview::{self, Overview, Problem, Selection};
+use crate::warnings::{self, ListedWarning};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesOrdered;
@@ -29,7 +30,7 @@ pub const FORWARDED_PATH: &str = "/hulse/forwarded";
 /// a failed owner, and ends before the admin clients' 60 seconds.
 const TIMEOUT: Duration = Duration::from_secs(45);
 
-/// How long an overview or a history waits for each broker.
+/// How long an overview, a history or a list of warnings waits for each broker.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 const BACKOFF: Backoff = Backoff::from_millis(10, 500);
@@ -56,6 +57,8 @@ pub enum Forwarded {
     Overview(Selection),
     /// The broker's part of a history.
     History(Scope),
+    /// The warnings that the broker has seen.
+    Warnings(warnings::Scope),
 }
 
 /// The response to a forwarded request.
@@ -65,6 +68,7 @@ pub enum Answer {
     Topics(Vec<String>),
     Overview(Box<Overview>),
     History(Series),
+    Warnings(Vec<ListedWarning>),
     Done,
     /// The request was not executed; it is for the broker at this URL.
     Redirect {
@@ -76,6 +80,13 @@ pub enum Answer {
     /// The request was not executed and may be repeated.
     NotStarted(String),
     Failed(BrokerError),
+}
+
+/// The warnings of a cluster.
+pub(crate) struct FoundWarnings {
+    pub warnings: Vec<ListedWarning>,
+    /// The ids of the brokers that have not answered.
+    pub silent_brokers: Vec<String>,
 }
 
 impl BrokerFacade {
@@ -204,6 +215,32 @@ impl BrokerFacade {
         Ok((Series::sum(parts), missing))
     }
 
+    /// Merges the warnings of all brokers, because each keeps those of topics that it has given up.
+    pub(crate) async fn warnings_of_all(
+        &self,
+        scope: &warnings::Scope,
+    ) -> ApiResult<FoundWarnings> {
+        let mut all = warnings::local(self, scope);
+        let mut silent_brokers = Vec::new();
+        if let Some(cluster) = self.cluster() {
+            let mut others = cluster.snapshot().await?.brokers;
+            others.retain(|broker| broker.id != self.id());
+            let request = || Forwarded::Warnings(scope.clone());
+            let ask = |broker| timeout(OVERVIEW_TIMEOUT, self.send_to(broker, request()));
+            let answers = join_all(others.iter().map(|it| ask(it.as_ref()))).await;
+            for (broker, answer) in others.iter().zip(answers) {
+                match answer {
+                    Ok(Answer::Warnings(part)) => all.extend(part),
+                    _ => silent_brokers.push(broker.id.clone()),
+                }
+            }
+        }
+        Ok(FoundWarnings {
+            warnings: warnings::merge(all),
+            silent_brokers,
+        })
+    }
+
     /// Makes a broker the owner of a bundle that has none.
     pub(super) async fn assign(&self, bundle: &Bundle, broker: &BrokerAddress) -> ApiResult<()> {
         retry(true, || {
@@ -238,6 +275,7 @@ impl BrokerFacade {
                 )
             }
             Forwarded::History(scope) => Answer::History(self.history().read(&scope)),
+            Forwarded::Warnings(scope) => Answer::Warnings(warnings::local(self, &scope)),
             Forwarded::Acquire(name) => match self.cluster().zip(Bundle::parse(&name)) {
                 Some((cluster, bundle)) => {
                     let acquired = cluster.lookup(Target::Bundle(bundle), Assign::Authoritative);

@@ -2,7 +2,7 @@
 
 use super::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
-use hulse_broker::handle::{OffloadCounters, ReplicationStats};
+use hulse_broker::handle::{OffloadCounters, ReplicationStats, Warnings};
 use hulse_model::{NamespaceName, TopicName};
 use hulse_schema_registry::NamespaceMetrics;
 use hulse_shard::{
@@ -95,6 +95,11 @@ impl BrokerFacade {
     /// The counters of the BookKeeper client. `None` in standalone.
     pub fn replication_stats(&self) -> Option<ReplicationStats> {
         self.0.context.replication_stats()
+    }
+
+    /// The warnings that this broker has seen.
+    pub fn warning_log(&self) -> &Warnings {
+        &self.0.context.warnings
     }
 
     /// The counters of tiered storage. `None` until a store has been used.

@@ -62,6 +62,7 @@ fn with_a_backlog(number: usize, is_loaded: bool) -> TopicStatsEntry {
         ..Lag::default()
     };
     let subscription = SubscriptionStats {
+        has_missed_start: false,
         name: "accounting".to_owned(),
         replicator: None,
         is_durable: true,

@@ -5,6 +5,7 @@ mod returning;
 
 use super::prelude::*;
 use crate::http::caller::connection_of;
+use crate::warnings::{self, ListedWarning};
 use axum::body::Bytes;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::header::CONTENT_TYPE;
@@ -12,6 +13,7 @@ use axum::http::request::Parts;
 use futures_util::future::BoxFuture;
 use hulse_events::{AdminOp, Control};
 use hulse_model::TopicName;
+use hulse_warnings::{Code, Definition};
 use serde_json::Value;
 use std::io;
 use std::os::fd::RawFd;
@@ -29,7 +31,8 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/faults", Superuser, AnyBroker, faults)
         .route(GET, "/messages", Superuser, AnyBroker, messages)
         .route(POST, "/release", Superuser, AnyBroker, release)
-        .route(GET, "/acknowledged", Superuser, AnyBroker, acknowledged);
+        .route(GET, "/acknowledged", Superuser, AnyBroker, acknowledged)
+        .route(GET, "/warnings", Superuser, AnyBroker, list_warnings);
 }
 
 const WAIT_DEFAULT_MILLIS: u64 = 10_000;
@@ -216,7 +219,7 @@ async fn acknowledged(
     _: Process,
     broker: BrokerFacade,
     Query(query): Query<WaitQuery>,
-) -> ApiResult<Empty> {
+) -> ApiResult<Warned<Empty>> {
     let topic = persistent_topic(&query.topic)?;
     let millis = number(
         "timeoutMillis",
@@ -228,7 +231,10 @@ async fn acknowledged(
     loop {
         let (obstacle, deadline) = match first_obstacle(&broker, &topic, &query.subscription).await
         {
-            Ok(None) => return Ok(Empty::NoContent),
+            Ok(None) => {
+                let notice = missed_start(&broker, &topic, &query.subscription).await?;
+                return Ok(Warned(Empty::NoContent, notice));
+            }
             Ok(Some(Obstacle::Unacknowledged(sentence))) => (sentence, deadline),
             Ok(Some(Obstacle::Unsaved)) => (
                 format!("{topic} cannot store the acknowledgements"),
@@ -246,6 +252,33 @@ async fn acknowledged(
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// A subscription that began too late has nothing to acknowledge, and a test must not take that for success.
+async fn missed_start(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    subscription: &str,
+) -> ApiResult<Option<String>> {
+    for partition in &broker.partitions(topic).await?.names {
+        let all = broker.stats(partition).await?.stats.subscriptions;
+        if all
+            .iter()
+            .any(|it| it.name == subscription && it.has_missed_start)
+        {
+            let code = Code::LateSubscription;
+            let Definition { effect, advice, .. } = code.definition();
+            return Ok(Some(format!("{}: {effect} {advice}", code.name())));
+        }
+    }
+    Ok(None)
+}
+
+/// A test's topics need no subscription, because it reads them with `messages`.
+async fn list_warnings(_: Process, broker: BrokerFacade) -> Json<Vec<ListedWarning>> {
+    let mut all = warnings::local(&broker, &warnings::Scope::All);
+    all.retain(|warning| warning.code() != Code::UnretainedMessages.name());
+    Json(all)
 }
 
 enum Obstacle {

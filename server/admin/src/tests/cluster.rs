@@ -11,6 +11,7 @@ mod sharing;
 #[path = "../../../broker/src/cluster/test_stores.rs"]
 mod test_stores;
 mod waiting_dead_letters;
+mod warnings;
 
 use crate::Api;
 use crate::authorization::AllowAll;

@@ -2,10 +2,18 @@
 
 use super::{LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
+use crate::overview::is_users;
 use hulse_events::transactions::{COORDINATOR_TOPIC, COORDINATORS_MAX};
-use hulse_events::{AdminOp, Control, CursorRole, SeekTarget};
+use hulse_events::{AdminOp, AdminResult, Control, CursorRole, EntrySelector, SeekTarget};
 use hulse_model::{Domain, Position, TopicName};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 use hulse_resources::{topic_state, topics};
+use hulse_warnings::{Code, Warning};
+
+/// These bound the reads that look for keys in a backlog.
+const SAMPLED_PARTITIONS: usize = 16;
+const SAMPLED_SUBSCRIPTIONS: usize = 8;
 
 impl Workflows {
     /// Adds partitions and copies the first partition's subscriptions to them. The copies start at
@@ -18,7 +26,34 @@ impl Workflows {
         let leased = LeasedTopic::acquire(&self.broker, topic).await?;
         let result = leased.expand(partitions, max).await;
         leased.release().await;
-        result
+        result?;
+        // The expansion has succeeded, whether or not the backlog can be read.
+        drop(self.warn_of_moved_keys(topic, partitions).await);
+        Ok(())
+    }
+
+    /// Looks at the oldest message of each subscription, in the first partitions.
+    async fn warn_of_moved_keys(&self, topic: &TopicName, count: u32) -> ApiResult<()> {
+        let broker = &self.broker;
+        for partition in topic.partitions(count).take(SAMPLED_PARTITIONS) {
+            let subscriptions = broker.stats(&partition).await?.stats.subscriptions;
+            let of_users = subscriptions.iter().filter(|it| is_users(it));
+            for subscription in of_users.take(SAMPLED_SUBSCRIPTIONS) {
+                let Some((oldest, _)) = subscription.lag.oldest else {
+                    continue;
+                };
+                let read = AdminOp::Read(EntrySelector::At(oldest));
+                if let AdminResult::Entry(Some(entry)) = broker.execute(&partition, read).await?
+                    && has_key(&entry.body)
+                {
+                    let warning = Warning::new(Code::MovedKeys).subscription(&subscription.name);
+                    broker
+                        .warning_log()
+                        .raise(&partition, warning, broker.now());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Recreates partitions that were deleted individually. The lease keeps a concurrent deletion
@@ -96,4 +131,10 @@ impl LeasedTopic {
         }
         Ok(())
     }
+}
+
+fn has_key(entry: &[u8]) -> bool {
+    let headers = EntryHeaders::parse(entry).ok();
+    let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
+    metadata.is_some_and(|metadata| metadata.partition_key.is_some())
 }

@@ -62,6 +62,10 @@ impl Connection {
                         broker.registry.dispatch(std::iter::once(message));
                     });
                 }
+                SessionEffect::Warn(topic, warning) => {
+                    let now = self.broker.now();
+                    self.broker.warnings.raise(&topic, *warning, now);
+                }
                 SessionEffect::EndWatch { watcher_id } => {
                     self.broker
                         .resources

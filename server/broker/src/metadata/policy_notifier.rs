@@ -1,5 +1,5 @@
 //! Sends namespace and topic policies to the shards: all of them before the first command, then
-//! each change.
+//! each change. It also tells the log of warnings what they silence.
 //!
 //! Policies that cannot be read or parsed are not treated as unset, because the default retention
 //! deletes acknowledged data. Their topics keep all data until a later read succeeds.
@@ -7,7 +7,9 @@
 use super::change_feed::{ChangeFeed, Changes};
 use crate::BrokerSettings;
 use crate::threads::shard_inbox::ShardInbox;
+use crate::warnings::Warnings;
 use bytes::Bytes;
+use hulse_events::Policies;
 use hulse_metadata_store::{MetadataClient, MetadataError};
 use hulse_model::paths;
 use hulse_resources::enforced;
@@ -26,6 +28,7 @@ pub struct PolicyNotifier {
     cluster: String,
     topic_policies_enabled: bool,
     inboxes: Vec<Arc<ShardInbox>>,
+    warnings: Arc<Warnings>,
     /// The last value read of the cluster's policies.
     cluster_policies: Bytes,
     /// The nodes whose policies the shards have, so that a reload notices deletions.
@@ -39,6 +42,7 @@ impl PolicyNotifier {
         metadata: &MetadataClient,
         settings: &BrokerSettings,
         inboxes: Vec<Arc<ShardInbox>>,
+        warnings: Arc<Warnings>,
     ) -> Result<Arc<ChangeFeed>, MetadataError> {
         let feed = Arc::new(ChangeFeed::default());
         let cluster_path = paths::cluster_policies(&settings.cluster);
@@ -50,6 +54,7 @@ impl PolicyNotifier {
             cluster: settings.cluster.clone(),
             topic_policies_enabled: settings.topic_policies_enabled,
             inboxes,
+            warnings,
             cluster_policies: Bytes::new(),
             sent: BTreeSet::new(),
         };
@@ -123,6 +128,7 @@ impl PolicyNotifier {
 
     /// Does nothing if the path holds no policies, such as a tenant's.
     fn send(&self, path: &str, stored: Result<Option<Bytes>, String>) {
+        let is_deleted = matches!(stored, Ok(None));
         let stored = stored.map(Option::unwrap_or_default);
         let or_keep_all = |parsed: Result<_, String>| {
             Box::new(parsed.unwrap_or_else(|error| {
@@ -137,6 +143,10 @@ impl PolicyNotifier {
             let parse =
                 |value: Bytes| enforced::policies(&value, &self.cluster, &self.cluster_policies);
             let policies = or_keep_all(stored.and_then(parse));
+            self.silence(namespace.as_str(), &policies);
+            if is_deleted {
+                self.warnings.lock().forget_namespace(&namespace);
+            }
             self.push(|| ShardInput::PoliciesChanged {
                 namespace: namespace.clone(),
                 policies: policies.clone(),
@@ -146,11 +156,17 @@ impl PolicyNotifier {
                 enforced::policies_of_topic(&value, &self.cluster, self.topic_policies_enabled)
             };
             let policies = or_keep_all(stored.and_then(parse));
+            self.silence(topic.as_str(), &policies);
             self.push(|| ShardInput::TopicPoliciesChanged {
                 topic: topic.to_string(),
                 policies: policies.clone(),
             });
         }
+    }
+
+    fn silence(&self, namespace_or_topic: &str, policies: &Policies) {
+        let names = policies.silenced_warnings.as_deref();
+        self.warnings.lock().set_silenced(namespace_or_topic, names);
     }
 
     fn push(&self, input: impl Fn() -> ShardInput) {

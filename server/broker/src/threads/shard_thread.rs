@@ -9,6 +9,7 @@ use crate::registry::SessionRegistry;
 use crate::remote_calls::RemoteCall;
 use crate::shard_client::ShardClient;
 use crate::supervisor::Supervisor;
+use crate::warnings::Warnings;
 use hulse_events::ToTopic;
 use hulse_ledger_store::LedgerClient;
 use hulse_metadata_store::{MetadataReply, MetadataStore};
@@ -64,6 +65,8 @@ pub struct ShardContext {
     pub shard_client: Arc<ShardClient>,
     /// The broker's single time source.
     pub clock: OsClock,
+    /// Takes the mistakes that topics see.
+    pub warnings: Arc<Warnings>,
     /// I/O layer metrics.
     pub counters: Arc<Counters>,
 }
@@ -205,6 +208,8 @@ impl ShardContext {
                 }
             }
             self.dispatch_requests(outputs);
+            // Before the events, so that a client that has its response also finds its warning.
+            self.warnings.drain(&mut outputs.warnings, now);
             if waiting.len() == 0
                 || events_since.get_or_insert(started).elapsed() >= EVENT_DELAY_MAX
             {

@@ -132,6 +132,7 @@ fn all_enforced_policies_are_parsed() {
         offload: None,
         replication: None,
         replicator_rate: None,
+        silenced_warnings: None,
         migrated_to: None,
     };
     assert_eq!(parsed(stored), expected);

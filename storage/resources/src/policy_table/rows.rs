@@ -212,6 +212,10 @@ pub static POLICIES: &[Policy] = &[
         .enforce(|it, value| it.schema_validation_enforced = value.as_bool()),
     policy("shadow_topics", "SHADOW_TOPIC", List(&Text))
         .topic(route("shadowTopics", PUT_DELETE), Refused, Blank),
+    policy("silenced_warnings", "", List(&Choice(hulse_warnings::Code::NAMES)))
+        .namespace(route("silencedWarnings", POST_DELETE))
+        .topic(route("silencedWarnings", POST_DELETE), Refused, NoContent)
+        .enforce(|it, value| it.silenced_warnings = serde_json::from_value(value.clone()).ok()),
     policy("subscriptionDispatchRate", "RATE", Fields(&[
         field("dispatchThrottlingRateInMsg", "messages", Int(0)).broker(Key("dispatchThrottlingRatePerSubscriptionInMsg")),
         field("dispatchThrottlingRateInByte", "bytes", Long(0)).broker(Key("dispatchThrottlingRatePerSubscriptionInByte")),

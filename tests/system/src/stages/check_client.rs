@@ -182,7 +182,7 @@ impl Client<'_> {
 }
 
 /// Builds a client's echo program and returns its command line.
-fn echo_program(
+pub fn echo_program(
     workspace: &Workspace,
     name: &'static str,
     hulse: Option<&Path>,

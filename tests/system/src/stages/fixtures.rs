@@ -156,8 +156,8 @@ fn java(it: &Project<'_>) -> Result<()> {
     let output = check(maven.env("XDG_CACHE_HOME", it.root.join("cache")));
     forget();
     ensure!(
-        output?.contains("Tests run: 10, Failures: 0"),
-        "Maven has not run the ten tests"
+        output?.contains("Tests run: 12, Failures: 0"),
+        "Maven has not run the twelve tests"
     );
     Ok(())
 }

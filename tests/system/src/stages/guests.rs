@@ -1,5 +1,6 @@
 //! `cargo xtask test guests`: compatibility tests with real Pulsar clients.
 
+mod limited_libraries;
 mod lints;
 pub mod page;
 mod status;
@@ -71,6 +72,20 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             }
             record_outcome(&format!("{name}{what}"), outcome, report);
         }
+    }
+    for client in ready
+        .iter()
+        .filter(|it| ["rust", "node"].contains(&it.name))
+    {
+        report.step(
+            &format!("{} raises the warnings of its limits", client.name),
+            || {
+                if client.name == "rust" {
+                    limited_libraries::check_snappy(&broker.endpoints())?;
+                }
+                limited_libraries::check_consumer(workspace, client.name)
+            },
+        );
     }
     report.step("docs/reference/status.md matches the broker", || {
         // Create the topic that the route checks query.

@@ -3,9 +3,11 @@
 //! Each `sh` or `python` block in the section "Five minutes" is run and must exit with status 0. The
 //! block that starts the broker runs the built binary in the background instead.
 //! A `text` block lists lines that the preceding block must print in order (`…` matches any text).
+//! A tour must leave no warning.
 
 use crate::support::broker::Broker;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use hulse_admin_compare::http;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -97,7 +99,24 @@ fn run_blocks(workspace: &Workspace, hulse: &Path, python: &str, blocks: &[Block
             compare(&block.text, &output, &expected.text)?;
         }
     }
-    broker.context("the tour starts no broker")?.stop()
+    let broker = broker.context("the tour starts no broker")?;
+    // The metric needs no credentials, which the tour on security makes for itself.
+    let metrics = http::call(
+        broker.http.trim_start_matches("http://"),
+        "GET",
+        "/metrics",
+        "",
+    )?
+    .body;
+    let warnings = metrics
+        .lines()
+        .filter(|line| line.starts_with("hulse_warnings"));
+    let warnings = Vec::from_iter(warnings);
+    ensure!(
+        metrics.contains("pulsar_") && warnings.is_empty(),
+        "the tour raises {warnings:?}"
+    );
+    broker.stop()
 }
 
 fn run_block(folder: &Path, python: &str, block: &Block) -> Result<String> {

@@ -5,6 +5,7 @@ use super::pulsar::Endpoints;
 use anyhow::{Context, Result, bail, ensure};
 use hulse_test_servers::{Broker, CLUSTER_NAME};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const REDIRECTS_MAX: usize = 10;
 
@@ -29,6 +30,22 @@ pub fn call_url(mut url: String, method: &str, body: &str) -> Result<Value> {
         }
     }
     bail!("{method} {url}: more than {REDIRECTS_MAX} redirects")
+}
+
+/// The warnings of `TENANT/NAMESPACE/TOPIC`.
+pub fn warnings(broker: &Endpoints, topic: &str) -> Result<Vec<Value>> {
+    let url = format!("http://{}/hulse/warnings/persistent/{topic}", broker.web);
+    Ok(serde_json::from_value(call_url(url, "GET", "")?)?)
+}
+
+/// Their codes in alphabetical order, or `none`.
+pub fn warning_codes(broker: &Endpoints, topic: &str) -> Result<String> {
+    let all = warnings(broker, topic)?;
+    let codes = BTreeSet::from_iter(all.iter().filter_map(|warning| warning["code"].as_str()));
+    if codes.is_empty() {
+        return Ok("none".to_owned());
+    }
+    Ok(Vec::from_iter(codes).join(" "))
 }
 
 /// Waits until each broker is ready and lists exactly these brokers as active.

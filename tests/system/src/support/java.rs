@@ -67,13 +67,7 @@ impl Program {
 
     /// Sends a command and returns its result.
     pub fn request(&mut self, command: &str) -> Result<String> {
-        let input = self
-            .process
-            .child
-            .stdin
-            .as_mut()
-            .context("no standard input")?;
-        writeln!(input, "{command}").context("the client has exited")?;
+        self.send(command)?;
         let mut line = String::new();
         self.output.read_line(&mut line)?;
         match line.trim_end_matches('\n').split_once(' ') {
@@ -81,6 +75,17 @@ impl Program {
             Some(("FAILED", reason)) => bail!("{command}: {reason}"),
             _ => bail!("{command}: the client answered {line:?}"),
         }
+    }
+
+    /// Writes a line, and waits for no answer.
+    pub fn send(&mut self, command: &str) -> Result<()> {
+        let input = self
+            .process
+            .child
+            .stdin
+            .as_mut()
+            .context("no standard input")?;
+        writeln!(input, "{command}").context("the client has exited")
     }
 
     /// Its process id.

@@ -380,6 +380,35 @@ fn a_dead_letter_policy_needs_the_permissions_on_its_target() {
 }
 
 #[test]
+fn warnings_need_the_permissions_of_statistics() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Secured::with_tenants(folder.path(), Stdio::null());
+    broker.change("PUT", "persistent/t/n/b", "");
+    broker.change("POST", "persistent/t/n/a/permissions/app", BOTH);
+    let scopes = ["", "/t/n", "/persistent/t/n/a", "/persistent/t/n/b"];
+    for (role, allowed) in [
+        (SUPERUSER, [true, true, true, true]),
+        ("t-admin", [false, true, true, true]),
+        ("app", [false, false, true, false]),
+        ("u-admin", [false, false, false, false]),
+    ] {
+        let may_list = |scope| {
+            broker
+                .call(role, "GET", &format!("/hulse/warnings{scope}"), "")
+                .0
+                == 200
+        };
+        assert_eq!(scopes.map(may_list), allowed, "{role}");
+        for path in ["namespaces/t/n", "persistent/t/n/a"] {
+            let status = broker
+                .call(role, "POST", &format!("{path}/silencedWarnings"), "[]")
+                .0;
+            assert_eq!(status == 204, allowed[1], "{role} {path}");
+        }
+    }
+}
+
+#[test]
 fn controlling_a_subscription_needs_its_permission_and_a_redrive_those_of_both_topics() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Secured::with_tenants(folder.path(), Stdio::null());

@@ -585,3 +585,22 @@ fn only_a_superuser_controls_it_and_tls_ports_outlast_a_crash() {
     });
     assert!(child.wait().unwrap().success());
 }
+
+#[test]
+fn a_wait_says_that_its_subscription_began_too_late_even_if_another_got_the_messages() {
+    run(&[], async |hulse, client| {
+        publish(&client.producer("t").create().await.unwrap(), 0..1).await;
+        let first = consumer(client, "t").subscribe().await.unwrap();
+        consume(&first, 1).await;
+        let late = client.consumer("late").topic("t");
+        late.subscribe().await.unwrap();
+        let web = hulse.web_service_url().trim_start_matches("http://");
+        for (subscription, is_late) in [("s", false), ("late", true)] {
+            let path = format!("/hulse/test/acknowledged?topic=t&subscription={subscription}");
+            let response = call(web, "GET", &path, "").unwrap();
+            let mut headers = response.headers.iter();
+            let says_so = headers.any(|(_, value)| value.contains("late-subscription"));
+            assert_eq!((response.status, says_so), (204, is_late));
+        }
+    });
+}

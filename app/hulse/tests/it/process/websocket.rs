@@ -266,8 +266,16 @@ fn a_large_message_is_delivered_and_one_beyond_the_limit_is_kept_for_another_cli
             publish_padded(producer(), 0..1, |_| 4 << 20).await;
             assert_eq!(socket.consume().await.len(), 4 << 20);
             eventually(|| it.subscription(name)["msgBacklog"] == 0).await;
+            let path = format!("/hulse/warnings/persistent/{}/{name}", it.namespace);
+            let warnings = || {
+                hulse_admin_compare::http::call(&it.web, "GET", &path, "")
+                    .unwrap()
+                    .body
+            };
+            assert_eq!(warnings(), "[]");
             publish_padded(producer(), 1..2, |_| 6 << 20).await;
             assert_eq!(socket.receive().await["closed"], 1009);
+            assert!(warnings().contains("oversized-message"));
             eventually(|| it.subscription(name)["consumers"] == json!([])).await;
             let message = it.consumer(name).subscribe().await.unwrap().receive().await;
             assert_eq!(message.unwrap().payload().len(), 6 << 20);

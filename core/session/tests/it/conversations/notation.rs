@@ -317,7 +317,7 @@ fn print(effect: &SessionEffect, unwritten: &mut WrittenFrames) -> Option<String
         SessionEffect::JoinGroup { consumer_id, .. } => format!("D< consumer {consumer_id} joins"),
         SessionEffect::LeaveGroup { consumer_id } => format!("D< consumer {consumer_id} leaves"),
         SessionEffect::EndWatch { watcher_id } => format!("D< end of watch {watcher_id}"),
-        SessionEffect::WakeAt(_) => return None,
+        SessionEffect::WakeAt(_) | SessionEffect::Warn(..) => return None,
         SessionEffect::PauseReading => "=> pause reading".to_owned(),
         SessionEffect::ResumeReading => "=> resume reading".to_owned(),
         SessionEffect::Close { reason } => format!("=> close: {reason}"),

@@ -256,17 +256,23 @@ impl Sequences {
     }
 
     /// Removes producers that have been inactive for `timeout`, then the longest inactive until at
-    /// most `max` remain.
-    pub(crate) fn purge_inactive(&mut self, now: Instant, timeout: Duration, max: usize) {
-        self.purge_sequences(now, timeout, max);
+    /// most `max` remain. Returns the latter.
+    pub(crate) fn purge_inactive(
+        &mut self,
+        now: Instant,
+        timeout: Duration,
+        max: usize,
+    ) -> Vec<Arc<str>> {
+        let evicted = self.purge_sequences(now, timeout, max);
         self.skipped
             .retain_producers(|name| self.by_name.contains_key(name));
         if let Some(claims) = &mut self.claims {
             claims.retain_producers(|name| self.by_name.contains_key(name));
         }
+        evicted
     }
 
-    fn purge_sequences(&mut self, now: Instant, timeout: Duration, max: usize) {
+    fn purge_sequences(&mut self, now: Instant, timeout: Duration, max: usize) -> Vec<Arc<str>> {
         let is_due = |at: &Instant| at.after(timeout) <= now;
         self.by_name.retain(|_, sequence| {
             sequence.persisted != Some(sequence.pushed)
@@ -276,7 +282,7 @@ impl Sequences {
             .retain(|_, renumbering| !renumbering.disconnected_at.as_ref().is_some_and(is_due));
         let surplus = self.by_name.len().saturating_sub(max);
         if surplus == 0 {
-            return;
+            return Vec::new();
         }
         let inactive = self.by_name.iter();
         let inactive = inactive.filter(|(_, sequence)| sequence.persisted == Some(sequence.pushed));
@@ -284,10 +290,12 @@ impl Sequences {
             .filter_map(|(name, sequence)| Some((sequence.disconnected_at?, Arc::clone(name))))
             .collect();
         inactive.sort();
-        for (_, name) in inactive.into_iter().take(surplus) {
-            self.by_name.remove(&name);
-            self.renumberings.remove(&name);
+        let evicted = Vec::from_iter(inactive.into_iter().take(surplus).map(|(_, name)| name));
+        for name in &evicted {
+            self.by_name.remove(name);
+            self.renumberings.remove(name);
         }
+        evicted
     }
 
     /// Records an entry that is in the log.

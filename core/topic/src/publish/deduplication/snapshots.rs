@@ -6,6 +6,7 @@ use crate::ledgers::Ledgers;
 use hulse_checkpoint::Checkpoint;
 use hulse_events::LogError;
 use hulse_model::{Instant, Position};
+use hulse_warnings::{Code, Warning};
 use std::time::Duration;
 
 /// Entries are kept until a snapshot has them, which a topic without deduplication should hardly notice.
@@ -93,11 +94,22 @@ impl Deduplication {
             return;
         };
         let (now, settings) = (ctx.now.instant, ctx.config.settings.deduplication);
+        let mut evicted = Vec::new();
         checkpoint.write_snapshot(ctx, |covered| {
-            self.sequences
-                .purge_inactive(now, settings.inactivity_timeout, settings.producers_max);
+            evicted = self.sequences.purge_inactive(
+                now,
+                settings.inactivity_timeout,
+                settings.producers_max,
+            );
             self.sequences.encode(covered).into()
         });
+        // A producer with a generated name does not come back once it has ended.
+        evicted.retain(|name| !ctx.config.names.may_have_generated(name));
+        if let Some(name) = evicted.last() {
+            let warning =
+                Warning::new(Code::ForgottenProducer).detail(format!("producer '{name:.128}'"));
+            ctx.raise(warning.count(evicted.len() as u64));
+        }
     }
 
     /// Handles the result of a snapshot write. Only the first snapshot holds up producers; the failure

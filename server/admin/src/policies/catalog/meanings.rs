@@ -80,6 +80,7 @@ pub static GROUPS: &[(&str, &[Meaning])] = &[
         policy("entry-filters", "Subscriptions receive only the messages that match this filter, which is 'hulse:' followed by an expression. If the broker has a filter of its own, this has no effect without allowOverrideEntryFilters."),
         policy("subscription-types-enabled", "The subscription types that consumers may use.")
             .absent("all").keys(&["subscriptionTypesEnabled"]),
+        policy("silenced-warnings", "The codes of the warnings that the broker does not raise. A topic's list replaces its namespace's."),
     ]),
     ("Limits", &[
         policy("max-topics-per-namespace", "How many persistent topics the namespace may have. Each partition counts.")

@@ -29,7 +29,12 @@ async fn start(
 ) -> (Arc<ChangeFeed>, Arc<ShardInbox>) {
     let inbox = Arc::new(ShardInbox::default());
     let settings = BrokerSettings::default();
-    let feed = PolicyNotifier::start(metadata, &settings, vec![Arc::clone(&inbox)]);
+    let feed = PolicyNotifier::start(
+        metadata,
+        &settings,
+        vec![Arc::clone(&inbox)],
+        Arc::default(),
+    );
     (feed.await.unwrap(), inbox)
 }
 
@@ -113,6 +118,12 @@ async fn a_failed_listing_stops_the_start() {
     let (store, metadata) = TestStore::start();
     store.write(NAMESPACE, Some(TTL_7));
     store.keys.fail_paths(&["/admin/policies/t"]);
-    let started = PolicyNotifier::start(&metadata, &BrokerSettings::default(), Vec::new()).await;
+    let started = PolicyNotifier::start(
+        &metadata,
+        &BrokerSettings::default(),
+        Vec::new(),
+        Arc::default(),
+    )
+    .await;
     assert!(started.is_err());
 }

@@ -1,7 +1,7 @@
 //! Runs the steps of a scenario and checks their results.
 
 use super::script::Scenario;
-use crate::support::admin::call_v2;
+use crate::support::admin::{call_v2, warning_codes, warnings};
 use crate::support::broker::RestartableBroker;
 use crate::support::java::Program;
 use crate::support::pulsar::Endpoints;
@@ -10,6 +10,8 @@ use hulse_test_servers::wait_until;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// One warning shows only after 30 seconds.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(50);
 /// How long a consumer must get nothing.
 const QUIET: Duration = Duration::from_millis(200);
 
@@ -72,6 +74,18 @@ impl Player {
                     expected,
                 )
             }),
+            ["warnings", topic] => wait_until(WARNING_TIMEOUT, || {
+                check(&warning_codes(&self.broker, topic)?, expected)
+            }),
+            ["advice", topic] => {
+                let all = warnings(&self.broker, topic)?;
+                let advice = all.first().and_then(|it| it["advice"].as_str());
+                ensure!(
+                    advice.is_some_and(|it| it.contains(expected)),
+                    "got {advice:?}"
+                );
+                Ok(())
+            }
             [verb @ ("receive" | "receive-sorted"), consumer] => {
                 let mut received = Vec::new();
                 for name in expected.split(' ') {

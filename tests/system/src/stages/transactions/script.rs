@@ -3,13 +3,14 @@
 use anyhow::{Context, Result, ensure};
 use xtask::workspace::Workspace;
 
-/// Only the first needs no transactions, which Python lacks.
-const FILES: [&str; 5] = [
-    "whole-messages.txt",
-    "sends.txt",
-    "acks.txt",
-    "go.txt",
-    "failures.txt",
+/// Each file, and the client or broker that does not run it. Python has no transactions.
+const FILES: [(&str, Option<&str>); 6] = [
+    ("whole-messages.txt", None),
+    ("warnings.txt", Some("pulsar")),
+    ("sends.txt", Some("python")),
+    ("acks.txt", Some("python")),
+    ("go.txt", Some("python")),
+    ("failures.txt", Some("python")),
 ];
 const CONDITIONS: [&str; 5] = ["java", "go", "python", "hulse", "pulsar"];
 
@@ -23,11 +24,10 @@ pub struct Scenario {
 /// The scenarios and steps whose conditions are all among `facts`.
 pub fn load(workspace: &Workspace, facts: [&str; 2]) -> Result<Vec<Scenario>> {
     let mut scenarios: Vec<Option<Scenario>> = Vec::new();
-    for file in &FILES[..if facts.contains(&"python") {
-        1
-    } else {
-        FILES.len()
-    }] {
+    for (file, excluded) in FILES {
+        if excluded.is_some_and(|fact| facts.contains(&fact)) {
+            continue;
+        }
         let text = std::fs::read_to_string(workspace.root.join("guests/transactions").join(file))?;
         let lines = text.lines().zip(1..);
         for (line, number) in lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {

@@ -471,6 +471,7 @@ impl TestBroker {
                 | SessionEffect::Authenticate(_)
                 | SessionEffect::JoinGroup { .. }
                 | SessionEffect::LeaveGroup { .. }
+                | SessionEffect::Warn(..)
                 | SessionEffect::EndWatch { .. }
                 | SessionEffect::WakeAt(_)
                 | SessionEffect::PauseReading

@@ -169,6 +169,7 @@ impl Fixture {
                 | SessionEffect::Authenticate(_)
                 | SessionEffect::JoinGroup { .. }
                 | SessionEffect::LeaveGroup { .. }
+                | SessionEffect::Warn(..)
                 | SessionEffect::EndWatch { .. } => {}
             }
         }
