@@ -450,3 +450,97 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     await tab.shows(tab.region("Messages"), "1 match in 100 messages, and more are stored.");
   });
 });
+
+describe("warnings", { timeout: 500_000 }, () => {
+  const REQUESTS = /\/hulse\/warnings/;
+  const PAGES = [["overview"], ["overview", { namespace: "public/default" }], ["topic", { topic: "orders" }], ["subscription", { topic: "orders", subscription: "billing" }]];
+  let browser, broker, admin, tab, warnings;
+
+  /** Subscribes after a message, which is a mistake. */
+  const subscribeLate = async (topic, subscription, consumer) => {
+    await admin("PUT", `${TOPICS}/${topic}`);
+    await admin("POST", `/hulse/publish/${TOPICS}/${topic}`, { payload: "" });
+    const app = await client(broker);
+    await app.call(`SUBSCRIBE topic="${topic}" subscription="${subscription}" subType=Shared consumer_id=1 request_id=1 consumer_name=${JSON.stringify(consumer)}`, "SUCCESS");
+    app.close();
+  };
+  /** The second request of a page begins after the first response has been shown. */
+  const showsNone = async (page, query) => {
+    await tab.go(page, query);
+    for (let count = 0; count < 2; count++) await tab.page.waitForRequest(REQUESTS);
+    assert.equal(await tab.page.locator(".warnings").innerText(), "", page);
+  };
+
+  before(async () => {
+    [browser, broker] = await Promise.all([launch(), startBroker()]);
+    admin = rest(broker.web);
+    tab = await openTab(browser, broker.web);
+    warnings = tab.region("Warnings");
+  });
+  afterEach(() => tab.check());
+  after(() => Promise.all([broker.stop(), browser.close()]));
+
+  it("shows nothing without any, and then each with its client and advice, as text", async () => {
+    await showsNone("overview");
+    await subscribeLate("orders", "billing", MARKUP);
+    await tab.shows(warnings, /late-subscription The subscription began after .* Advice orders billing <img.* console-test 127\.0\.0\.1:\d+ 1 \d+ s ago$/);
+    await warnings.getByRole("link", { name: "orders" }).click();
+    await tab.shows("h1", "orders");
+    for (const [page, query] of PAGES) {
+      await tab.go(page, query);
+      await tab.shows(warnings, `billing ${MARKUP} console-test`);
+      assert.equal(await tab.page.locator("main img").count(), 0);
+      await tab.screenshot(`warnings-${page}`);
+      await warnings.getByText("Advice").click();
+      await tab.shows(warnings.locator("code"), "--from earliest");
+      await tab.page.setViewportSize({ width: 390, height: 844 });
+      assert.equal(await tab.page.evaluate(() => document.documentElement.scrollWidth), 390, page);
+      await tab.page.setViewportSize({ width: 1280, height: 860 });
+    }
+  });
+
+  it("shows a subscription its own and those of the whole topic", async () => {
+    await admin("PUT", `${TOPICS}/orders/subscription/audit`);
+    await showsNone("subscription", { topic: "orders", subscription: "audit" });
+    const [late] = await admin("GET", "/hulse/warnings");
+    const ofTopic = { ...late, code: "late-compaction", subscription: null, client: null, text: MARKUP, advice: `Set \`${MARKUP}\`.` };
+    await tab.page.route(REQUESTS, (route) => route.fulfill({ json: [late, ofTopic] }));
+    await warnings.getByText("Advice").click();
+    await tab.shows(warnings.locator("tbody"), `late-compaction ${MARKUP} Advice Set ${MARKUP}. – – 1`);
+    assert.equal(await warnings.locator("tbody tr").count(), 1);
+    await tab.page.unroute(REQUESTS);
+  });
+
+  it("limits the overview to the latest ten of its namespace", async () => {
+    for (let index = 0; index < 10; index++) await subscribeLate(`topic-${index}`, "s", "c");
+    await tab.go("overview");
+    await tab.shows(warnings, "The latest 10 of 11 warnings.");
+    assert.equal(await warnings.locator("tbody tr").count(), 10);
+    await admin("PUT", "namespaces/public/other");
+    await showsNone("overview", { namespace: "public/other" });
+  });
+
+  it("shows the rest of a page if they cannot be read", async () => {
+    await tab.page.route(REQUESTS, (route) => route.fulfill({ status: 500, json: { reason: "out of order" } }));
+    for (const [page, query] of PAGES) {
+      await tab.go(page, query);
+      await tab.shows("[role=alert]", "The warnings cannot be read: out of order");
+      await tab.shows(page === "subscription" ? tab.region("Why") : tab.region("Subscriptions"), page === "subscription" ? "Explanation" : "Consumers");
+    }
+    await tab.page.unroute(REQUESTS);
+    await tab.shows(warnings, "late-subscription");
+    assert.equal(await tab.page.locator(".warnings [role=alert]").count(), 0);
+  });
+
+  it("silences codes by a policy", async () => {
+    await tab.go("policies");
+    await tab.press("Set silenced-warnings");
+    await tab.field("Value").fill("late-subscription, unretained-messages");
+    await tab.screenshot("warnings-policy");
+    await tab.confirm("Set", "Set silenced-warnings of ");
+    await tab.shows("tbody", "late-subscription, unretained-messages namespace");
+    assert.deepEqual(await admin("GET", "namespaces/public/default/silencedWarnings"), ["late-subscription", "unretained-messages"]);
+    await subscribeLate("quiet", "s", "c");
+    assert.deepEqual(await admin("GET", `/hulse/warnings/${TOPICS}/quiet`), []);
+  });
+});

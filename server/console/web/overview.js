@@ -10,6 +10,7 @@ import { pathOf, shortName, subscriptionLink, topicLink } from "./names.js";
 import { poll, refresh } from "./poll.js";
 import { scopeOf } from "./scope.js";
 import { RankedTable, table } from "./table.js";
+import { overviewWarnings } from "./warnings.js";
 
 /** @typedef {import("./api.js").Overview} Overview */
 /** @typedef {import("./api.js").Row} Row */
@@ -99,7 +100,8 @@ export async function overviewPage(visit) {
   const topics = new RankedTable([["Topic", "name"], ["#Lag", "lag"], ["#In/s", "rateIn"], ["#Out/s", "rateOut"], ["#Storage", "storageBytes"]], "rateIn", refresh);
   const subscriptions = new RankedTable([["Subscription", "name"], ["#Lag", "lag"], ["#Oldest", "oldestAgeMillis"], ["#Acks/s", "ackRate"],
     ["#Consumers", "consumers"], ["#Dead letters"]], "lag", refresh);
-  rateChart.element.append(followHistory(namespace && pathOf(...namespace.split("/")), visit.signal, (past) => {
+  const path = namespace && pathOf(...namespace.split("/"));
+  rateChart.element.append(followHistory(path, visit.signal, (past) => {
     rateChart.backfill([["Published", past("rateIn")], ["Delivered", past("rateOut")], ["Acknowledged", past("ackRate")]]);
     lagChart.backfill([["All subscriptions", past("lag")]]);
   }));
@@ -119,6 +121,7 @@ export async function overviewPage(visit) {
     errors,
     section("Problems", problems),
     tiles,
+    overviewWarnings(path, visit.signal),
     h("div", { class: "columns" }, rateChart.element, lagChart.element),
     h("div", { class: "columns top" }, section("Subscriptions", subscriptionRows), section("Topics", topicRows)),
     brokers,

@@ -17,6 +17,7 @@ import { Rates, poll } from "./poll.js";
 import { retryPolicySection } from "./retry-policy.js";
 import { table } from "./table.js";
 import { transactionsSection } from "./transactions.js";
+import { topicWarnings } from "./warnings.js";
 import { whySection } from "./why.js";
 
 /** @typedef {{topic: string, subscription: import("./api.js").SubscriptionStats}} Part A partition's part of a subscription. */
@@ -143,7 +144,8 @@ export async function subscriptionPage({ query, signal, identity }) {
     tiles,
     transactions,
     h("div", { class: "split" },
-      h("div", {}, whySection(topic, isPartitioned, name, signal), topic.isPersistent && messagesSection(topic, partitions, name, isConsumer, signal)),
+      h("div", {}, whySection(topic, isPartitioned, name, signal), topicWarnings(topic, signal, name),
+        topic.isPersistent && messagesSection(topic, partitions, name, isConsumer, signal)),
       h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element)),
     topic.isPersistent && h("div", { class: "split" },
       h("div", {}, deadLettersSection(cursor, isConsumer, isProducer, signal)),

@@ -15,6 +15,7 @@ import { Rates, poll } from "./poll.js";
 import { openPublish } from "./publish.js";
 import { table } from "./table.js";
 import { transactionsSection } from "./transactions.js";
+import { topicWarnings } from "./warnings.js";
 
 /** @typedef {import("./api.js").TopicStats} TopicStats */
 /** @typedef {import("./lag.js").Lag} Lag */
@@ -129,6 +130,7 @@ export async function topicPage({ query, signal, identity }) {
     schemaErrors,
     tiles,
     transactions,
+    topicWarnings(topic, signal),
     h("div", { class: "split" },
       h("div", {}, topic.isPersistent && messagesSection(topic, partitions, undefined, isConsumer, signal), section("Subscriptions", subscriptions)),
       h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element)),
