@@ -20,7 +20,7 @@ static FILES: &[(&str, &str)] = embed!(
     "policy-values.js" "poll.js" "protobuf-schemas.js" "protobuf.js" "publish.js" "recording.js"
     "redrive.js" "retry-policy.js" "schema.js" "scope.js" "search.js" "sign-in.js" "style.css"
     "subscription.js" "table.js" "tenants.js" "topic.js" "topics.js" "transactions.js"
-    "transcript.js" "why.js"
+    "transcript.js" "warnings.js" "why.js"
 );
 
 /// A file of the console.
