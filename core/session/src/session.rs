@@ -174,6 +174,11 @@ impl Session {
         self.counters
     }
 
+    /// The role that the peer has authenticated as.
+    pub fn role(&self) -> Option<&str> {
+        self.peer.principal.role()
+    }
+
     /// The client's version string; empty before CONNECT.
     pub fn client_version(&self) -> &str {
         &self.peer.client_version

@@ -37,7 +37,7 @@ use policy_hierarchy::PolicyHierarchy;
 use publish_latency::LatencyRecorder;
 use shutdown::reject_at_shutdown;
 use stats_registry::StatsRegistry;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use timers::TimerQueue;
@@ -108,6 +108,8 @@ pub enum ManagerInput {
         /// Whether the disk is nearly full.
         is_full: bool,
     },
+    /// Replaces the tenants that may use no more of the disk.
+    DiskSharesExceeded(BTreeSet<String>),
     /// The broker-wide limit on unacknowledged messages was exceeded, or no longer is.
     UnackedLimited {
         /// The per-subscription limit while it is exceeded.
@@ -203,6 +205,7 @@ pub struct TopicManager {
     topic_effects: Vec<TopicEffect>,
     unloaded_traffic: Vec<(TopicName, Traffic)>,
     disk_is_full: bool,
+    tenants_over_disk_share: BTreeSet<String>,
     unacked_share: Option<u64>,
     shutting_down: bool,
 }
@@ -223,6 +226,7 @@ impl TopicManager {
             topic_effects: Vec::new(),
             unloaded_traffic: Vec::new(),
             disk_is_full: false,
+            tenants_over_disk_share: BTreeSet::new(),
             unacked_share: None,
             shutting_down: false,
         }
@@ -310,6 +314,17 @@ impl TopicManager {
                     |_| true,
                     |topic, topic_effects| topic.set_disk_full(now, is_full, topic_effects),
                 );
+            }
+            ManagerInput::DiskSharesExceeded(tenants) => {
+                self.for_each_topic(
+                    effects,
+                    |_| true,
+                    |topic, topic_effects| {
+                        let is_over = tenants.contains(topic.name().namespace().tenant());
+                        topic.set_over_disk_share(now, is_over, topic_effects);
+                    },
+                );
+                self.tenants_over_disk_share = tenants;
             }
             ManagerInput::UnackedLimited { share } => {
                 self.unacked_share = share;
@@ -445,6 +460,12 @@ impl TopicManager {
             topic.restore_unloaded_stats(unloaded_stats);
         }
         topic.set_disk_full(now, self.disk_is_full, &mut self.topic_effects);
+        if self
+            .tenants_over_disk_share
+            .contains(name.namespace().tenant())
+        {
+            topic.set_over_disk_share(now, true, &mut self.topic_effects);
+        }
         if self.unacked_share.is_some() {
             topic.limit_unacked(now, self.unacked_share, &mut self.topic_effects);
         }

@@ -24,6 +24,8 @@ pub(crate) struct TopicConfig {
     pub unacked_share: Option<u64>,
     /// The disk is nearly full, so producers are rejected.
     pub disk_is_full: bool,
+    /// The rest of the disk is kept for other tenants, so producers are rejected too.
+    pub is_over_disk_share: bool,
     /// The broker is shutting down, so no client is admitted.
     pub is_shutting_down: bool,
 }
@@ -59,11 +61,15 @@ impl TopicConfig {
     /// The error for new producers while the disk is nearly full. Of Pulsar's two quota errors,
     /// this is the one that clients retry.
     pub(crate) fn disk_full_error(&self) -> Option<BrokerError> {
-        (self.disk_is_full && !self.is_non_persistent()).then(|| {
-            let text =
-                "the broker's disk is nearly full: publishing resumes when space is available";
-            broker_error(ErrorCode::ProducerBlockedQuotaExceededError, text)
-        })
+        let text = if self.disk_is_full {
+            "the broker's disk is nearly full: publishing resumes when space is available"
+        } else if self.is_over_disk_share {
+            "the broker's disk is nearly full, and its rest is kept for other tenants: publishing resumes when space is available"
+        } else {
+            return None;
+        };
+        (!self.is_non_persistent())
+            .then(|| broker_error(ErrorCode::ProducerBlockedQuotaExceededError, text))
     }
 
     /// The error for a producer that must encrypt and does not. Dead-letter producers and

@@ -111,6 +111,7 @@ impl Topic {
 
                 unacked_share: None,
                 disk_is_full: false,
+                is_over_disk_share: false,
                 is_shutting_down: false,
             },
             lifecycle: Lifecycle::default(),
@@ -191,6 +192,17 @@ impl Topic {
         let was_full = std::mem::replace(&mut self.config.disk_is_full, is_full);
         if is_full != was_full && !self.config.is_non_persistent() {
             self.if_open(now, effects, LoadedTopic::apply_disk_state);
+        }
+    }
+
+    /// Sets whether the rest of the disk is kept for other tenants.
+    pub fn set_over_disk_share(&mut self, now: Now, is_over: bool, effects: &mut Vec<TopicEffect>) {
+        let was_over = std::mem::replace(&mut self.config.is_over_disk_share, is_over);
+        if is_over != was_over && !self.config.is_non_persistent() {
+            self.if_open(now, effects, LoadedTopic::apply_disk_state);
+            if is_over {
+                self.trim_if_unsubscribed(now, effects);
+            }
         }
     }
 

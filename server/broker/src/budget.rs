@@ -6,7 +6,8 @@ use crate::embedded::METADATA_CACHE_BYTES;
 use crate::listener::FileBudget;
 use crate::memory_manager::{INBOUND_BYTES_MAX, OUTBOUND_BYTES_MAX};
 use crate::settings::BrokerSettings;
-use crate::threads::shard_inbox::{COMMAND_BYTES_MAX, READ_BYTES_MAX};
+use crate::threads::shard_inbox::READ_BYTES_MAX;
+use crate::threads::shard_share::COMMAND_BYTES_MAX;
 use hulse_shard::DEAD_LETTER_BYTES_MAX;
 
 /// The memory limit of one queue or cache.

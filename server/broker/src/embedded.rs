@@ -8,6 +8,7 @@
 //! ```
 
 mod disk_monitor;
+pub(crate) mod disk_shares;
 mod group_commit;
 mod ledger_store;
 mod metadata_thread;
@@ -154,6 +155,7 @@ impl DataDirectory {
         )
         .map_err(StartError::Thread)?;
         disk_monitor.check();
+        let publishable_bytes = Some(disk_monitor.publishable());
         tokio::spawn(disk_monitor.run());
 
         let instance = store.owner();
@@ -166,6 +168,7 @@ impl DataDirectory {
             ledgers: Arc::new(ledgers),
             instance,
             is_shared: false,
+            publishable_bytes,
             is_metadata_stale: keep_entries_up_to.is_some(),
             close: Box::new(move || {
                 journal.close();

@@ -48,6 +48,7 @@ impl Broker {
                 instance: stores.instance,
                 is_shared: false,
                 is_metadata_stale: false,
+                publishable_bytes: None,
                 // The shards have waited for their writes.
                 close: Box::new(|| {}),
             })

@@ -91,7 +91,12 @@ pub(crate) fn start(
 
 /// Waits for credit like a client's connection, so that a remote cannot fill the inbox.
 async fn submit(inbox: &Arc<ShardInbox>, event: NetworkEvent, bytes: usize) {
-    if let Ok(credit) = Arc::clone(inbox).credit(ShardInbox::cost(1, bytes)).await {
+    if let Ok(credit) = inbox
+        .shares()
+        .own()
+        .credit(ShardInbox::cost(1, bytes))
+        .await
+    {
         let input = ShardInput::Replication(ReplicationInput::Network(event));
         // It fails only when the process exits.
         let _ = inbox.submit(vec![input], credit);

@@ -54,6 +54,8 @@ pub(crate) struct Storage {
     pub is_shared: bool,
     /// The metadata may be older than the data, so nothing that it does not list may be deleted.
     pub is_metadata_stale: bool,
+    /// What is left of the broker's own disk, if it has one.
+    pub publishable_bytes: Option<watch::Receiver<u64>>,
     /// Completes queued requests and closes both stores. Blocks.
     pub close: Box<dyn FnOnce() + Send + Sync>,
 }
@@ -149,6 +151,7 @@ impl Broker {
             ledgers: stores.ledgers,
             is_shared: true,
             is_metadata_stale: false,
+            publishable_bytes: None,
             close: stores.close,
         };
         let (bookies, storage_health) = (Some(stores.bookies), Some(stores.health));
@@ -314,6 +317,12 @@ impl Broker {
         tokio::spawn(idle_memory::release_regularly(Arc::clone(
             &context.counters,
         )));
+        if let Some(publishable) = storage.publishable_bytes {
+            tokio::spawn(crate::embedded::disk_shares::enforce(
+                Arc::clone(&context),
+                publishable,
+            ));
+        }
         let unacked = UnackedMonitor::new(
             context.settings.unacked_max,
             context.inboxes.clone(),

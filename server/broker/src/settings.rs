@@ -148,6 +148,8 @@ pub struct BrokerSettings {
     pub reader_threads: u32,
     /// Disk space limit; 0 means the whole disk (`hulse.diskSpaceMb`).
     pub disk_bytes_max: u64,
+    /// The part of the disk that is kept for tenants that store little (`hulse.diskReservePercent`).
+    pub disk_reserve_percent: u64,
     /// Write rate limit for segment compaction (`hulse.rewritingRateMb`).
     pub compaction_bytes_per_second: u64,
     /// The longest time that an append waits for others to share its sync
@@ -285,6 +287,7 @@ impl Default for BrokerSettings {
             shards: crate::threads::sizing::default_shards(),
             reader_threads: 1,
             disk_bytes_max: 0,
+            disk_reserve_percent: 5,
             compaction_bytes_per_second: 64 * MIB,
             journal_group_wait: Duration::from_millis(1),
             metrics: MetricsSettings::default(),

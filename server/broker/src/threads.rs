@@ -10,5 +10,6 @@
 //! `shard_inbox` explains why the queues cannot deadlock or grow without bound.
 
 pub mod shard_inbox;
+pub mod shard_share;
 pub mod shard_thread;
 pub mod sizing;

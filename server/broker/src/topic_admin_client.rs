@@ -212,7 +212,9 @@ impl TopicAdminClient {
             session: self.session,
             command,
         };
-        let credit = Arc::clone(inbox)
+        let credit = inbox
+            .shares()
+            .own()
             .credit(ShardInbox::cost(1, bytes))
             .await
             .ok()?;

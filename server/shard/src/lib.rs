@@ -116,6 +116,8 @@ pub enum ShardInput {
         /// Whether the disk is nearly full.
         is_full: bool,
     },
+    /// Replaces the tenants that may use no more of the disk.
+    DiskSharesExceeded(BTreeSet<String>),
     /// The broker-wide limit on unacknowledged messages was exceeded, or no longer is.
     UnackedLimited {
         /// The per-subscription limit while it is exceeded.
@@ -325,6 +327,10 @@ impl Shard {
                     .push_back(Work::Manager(ManagerInput::BookiesFull)),
                 ShardInput::DiskChanged { is_full } => {
                     let input = ManagerInput::DiskChanged { is_full };
+                    self.work.push_back(Work::Manager(input));
+                }
+                ShardInput::DiskSharesExceeded(tenants) => {
+                    let input = ManagerInput::DiskSharesExceeded(tenants);
                     self.work.push_back(Work::Manager(input));
                 }
                 ShardInput::UnackedLimited { share } => {

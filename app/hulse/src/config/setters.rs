@@ -453,6 +453,9 @@ const SETTERS: &[(&str, Setter)] = &[
     ("hulse.diskSpaceMb", |s, v| {
         set(&mut s.disk_bytes_max, megabytes(v))
     }),
+    ("hulse.diskReservePercent", |s, v| {
+        set(&mut s.disk_reserve_percent, number(v))
+    }),
     ("hulse.rewritingRateMb", |s, v| {
         set(&mut s.compaction_bytes_per_second, megabytes(v))
     }),

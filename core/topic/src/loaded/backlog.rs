@@ -66,7 +66,7 @@ impl LoadedTopic {
     /// Disconnects producers when the disk becomes nearly full, and admits waiting exclusive
     /// producers when it has space again.
     pub(crate) fn apply_disk_state(&mut self, ctx: &mut Context<'_>) {
-        if ctx.config.disk_is_full {
+        if ctx.config.disk_full_error().is_some() {
             self.disconnect_producers_gracefully(ctx);
             self.backlog_manager(ctx.config).trim_if_disk_full(ctx);
         } else {

@@ -1,7 +1,8 @@
 //! Batches a session's topic commands per shard and submits them when the shard has credit.
 
 use crate::context::BrokerContext;
-use crate::threads::shard_inbox::{Credit, ShardClosed, ShardInbox};
+use crate::threads::shard_inbox::{ShardClosed, ShardInbox};
+use crate::threads::shard_share::{Credit, Share};
 use hulse_events::{AckId, ToTopic, TopicCommand};
 use hulse_shard::ShardInput;
 use std::collections::VecDeque;
@@ -18,6 +19,8 @@ pub struct CommandQueue {
     open: Vec<CommandBatch>,
     waiting: VecDeque<CommandBatch>,
     credit: Option<CreditFuture>,
+    /// By shard. They never change, or later commands could overtake earlier ones.
+    shares: Vec<Arc<Share>>,
 }
 
 /// Commands for one shard.
@@ -63,7 +66,14 @@ fn bytes_of_pairs(pairs: &[(String, String)]) -> usize {
 
 impl CommandQueue {
     /// Adds a command. Order is preserved only per shard, which is all that callers rely on.
-    pub fn add(&mut self, broker: &BrokerContext, command: ToTopic) {
+    ///
+    /// Without authentication, the tenant of the first command stands in for the role.
+    pub fn add(&mut self, broker: &BrokerContext, role: Option<&str>, command: ToTopic) {
+        if self.shares.is_empty() {
+            let caller = role.unwrap_or(command.topic.namespace().tenant());
+            let inboxes = broker.inboxes.iter();
+            self.shares = inboxes.map(|inbox| inbox.shares().of(caller)).collect();
+        }
         let shard = broker.shard_of(&command.topic);
         let bytes = heap_bytes(&command.command);
         let batch = match self.open.iter_mut().find(|batch| batch.shard == shard) {
@@ -102,10 +112,11 @@ impl CommandQueue {
                 break;
             };
             let inbox = broker.inboxes.get(batch.shard).ok_or(ShardClosed)?;
-            match inbox.try_credit(batch.cost()) {
+            let share = self.shares.get(batch.shard).ok_or(ShardClosed)?;
+            match share.try_credit(batch.cost()) {
                 Some(credit) => inbox.submit(batch.commands, credit)?,
                 None => {
-                    self.credit = Some(Box::pin(Arc::clone(inbox).credit(batch.cost())));
+                    self.credit = Some(Box::pin(Arc::clone(share).credit(batch.cost())));
                     self.waiting.push_front(batch);
                 }
             }

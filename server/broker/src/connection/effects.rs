@@ -16,7 +16,10 @@ impl Connection {
                     self.broker.refusals.observe(&frame.command, self.peer, now);
                     self.outbox.push(frame);
                 }
-                SessionEffect::Command(message) => self.commands.add(&self.broker, message),
+                SessionEffect::Command(message) => {
+                    self.commands
+                        .add(&self.broker, self.session.role(), message)
+                }
                 SessionEffect::Authenticate(request) => {
                     let name = self.socket.certificate_name();
                     self.authenticating = Some(authentication::start(&self.broker, request, name));

@@ -58,7 +58,8 @@ impl Connection {
         self.is_reloading = true;
         self.reservation
             .set_reloading(evicted.remaining, &self.outbox);
-        self.commands.add(&self.broker, command);
+        self.commands
+            .add(&self.broker, self.session.role(), command);
     }
 
     /// Handles the result of reloading an evicted entry.

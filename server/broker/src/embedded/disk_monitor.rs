@@ -17,6 +17,7 @@ use hulse_shard::ShardInput;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
 
 #[cfg(test)]
 mod tests;
@@ -63,6 +64,7 @@ pub struct DiskMonitor {
     /// The most bytes available since topics were last asked to reclaim space.
     peak_available: AtomicU64,
     is_low: Arc<AtomicBool>,
+    publishable: watch::Sender<u64>,
 }
 
 impl DiskMonitor {
@@ -86,12 +88,18 @@ impl DiskMonitor {
             is_full: Mutex::default(),
             peak_available: AtomicU64::new(u64::MAX),
             is_low: Arc::default(),
+            publishable: watch::Sender::new(u64::MAX),
         }
     }
 
     /// A flag that is set while space is so low that compaction takes priority over other I/O.
     pub fn is_low(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_low)
+    }
+
+    /// The bytes that are left until publishing is blocked. It is notified at each check.
+    pub fn publishable(&self) -> watch::Receiver<u64> {
+        self.publishable.subscribe()
     }
 
     /// Checks free space and refills the reserve as far as possible. May block on the disk.
@@ -125,7 +133,9 @@ impl DiskMonitor {
         let spares = self.spares.allocated() as u64 * self.segment_bytes;
         let available = free + self.reserve.reserved() + spares;
         let headroom = HEADROOM_SEGMENTS * self.segment_bytes;
-        self.request_reclaim(available.saturating_sub(headroom));
+        let publishable = available.saturating_sub(headroom);
+        self.request_reclaim(publishable);
+        self.publishable.send_replace(publishable);
         let is_full = match *was_full {
             false => available < headroom,
             true => available < headroom + self.segment_bytes,

@@ -2,7 +2,8 @@
 //!
 //! **Commands** from sessions need credit, a per-shard byte budget that is returned when the shard
 //! takes the command. A connection without credit stops reading its socket, which applies
-//! backpressure to the peer.
+//! backpressure to the peer. Each caller has a share of the credit, and the shares take turns in the
+//! queue; see `shard_share`. The commands of one share stay in order.
 //!
 //! **Replies** from storage, and shard requests, need no credit and are never rejected.
 //!
@@ -26,14 +27,11 @@
 //! idle, a caller with a small batch runs it inline ([`InlineExecutor`]). Otherwise the shard
 //! thread is woken.
 
+use super::shard_share::{Credit, SHARE_BYTES_MAX, Shares};
 use hulse_ledger_store::{LedgerReply, ReplySink, Wakeup};
 use hulse_shard::ShardInput;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-/// A shard's total credit: the bytes of commands that may be queued.
-pub const COMMAND_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 /// Queued read results at which readers wait for the shard.
 pub const READ_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -50,9 +48,6 @@ pub(super) const INLINE_INPUTS_MAX: usize = 16;
 /// The credit cost of a command without a payload.
 const COMMAND_OVERHEAD_BYTES: usize = 256;
 
-/// Inbox capacity, acquired for commands and submitted with them.
-pub type Credit = OwnedSemaphorePermit;
-
 /// Runs a shard iteration on the calling thread.
 pub trait InlineExecutor: Send + Sync {
     /// Processes queued inputs. Returns false if the shard is already running or the iteration
@@ -61,18 +56,28 @@ pub trait InlineExecutor: Send + Sync {
 }
 
 /// The command and reply queues of one shard.
+#[derive(Default)]
 pub struct ShardInbox {
     executor: OnceLock<Weak<dyn InlineExecutor>>,
     queues: Mutex<Queues>,
     changed: Condvar,
     /// Notified when read results are taken or the inbox closes.
     reads_drained: Condvar,
-    credit: Arc<Semaphore>,
+    shares: Shares,
+}
+
+struct QueuedBatch {
+    commands: Vec<ShardInput>,
+    credit: Credit,
+    turn: u64,
 }
 
 #[derive(Default)]
 struct Queues {
-    commands: std::collections::VecDeque<(Vec<ShardInput>, Credit)>,
+    /// In the order of their turns.
+    commands: std::collections::VecDeque<QueuedBatch>,
+    /// The turn of the last batch that was taken.
+    turn: u64,
     replies: Vec<ShardInput>,
     /// Bytes of read results in `replies`.
     read_bytes: usize,
@@ -89,40 +94,20 @@ struct Queues {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardClosed;
 
-impl Default for ShardInbox {
-    fn default() -> ShardInbox {
-        ShardInbox {
-            executor: OnceLock::new(),
-            queues: Mutex::new(Queues::default()),
-            changed: Condvar::new(),
-            reads_drained: Condvar::new(),
-            credit: Arc::new(Semaphore::new(COMMAND_BYTES_MAX as usize)),
-        }
-    }
-}
-
 impl ShardInbox {
-    /// The credit needed for a batch, capped at the shard's total credit.
+    /// The credit needed for a batch, capped at a whole share.
     pub fn cost(commands: usize, entry_bytes: usize) -> u32 {
         let bytes = commands
             .saturating_mul(COMMAND_OVERHEAD_BYTES)
             .saturating_add(entry_bytes);
         u32::try_from(bytes)
-            .unwrap_or(COMMAND_BYTES_MAX)
-            .min(COMMAND_BYTES_MAX)
+            .unwrap_or(SHARE_BYTES_MAX)
+            .min(SHARE_BYTES_MAX)
     }
 
-    /// Acquires credit if it is available and no other caller is waiting.
-    pub fn try_credit(&self, cost: u32) -> Option<Credit> {
-        Arc::clone(&self.credit).try_acquire_many_owned(cost).ok()
-    }
-
-    /// Waits for credit; first come, first served.
-    pub async fn credit(self: Arc<Self>, cost: u32) -> Result<Credit, ShardClosed> {
-        Arc::clone(&self.credit)
-            .acquire_many_owned(cost)
-            .await
-            .map_err(|_| ShardClosed)
+    /// Where credit comes from.
+    pub fn shares(&self) -> &Shares {
+        &self.shares
     }
 
     /// Enables inline execution of small batches. Call once.
@@ -138,7 +123,16 @@ impl ShardInbox {
         if queues.closed {
             return Err(ShardClosed);
         }
-        queues.commands.push_back((commands, credit));
+        let turn = credit.take_turn(queues.turn);
+        let at = queues.commands.partition_point(|batch| batch.turn <= turn);
+        queues.commands.insert(
+            at,
+            QueuedBatch {
+                commands,
+                credit,
+                turn,
+            },
+        );
         drop(queues);
         self.run_or_wake(is_small);
         Ok(())
@@ -156,7 +150,7 @@ impl ShardInbox {
     fn capped_input_count(&self) -> usize {
         let queues = self.lock();
         let few = queues.commands.iter().take(INLINE_INPUTS_MAX + 1);
-        queues.replies.len() + few.map(|(commands, _)| commands.len()).sum::<usize>()
+        queues.replies.len() + few.map(|batch| batch.commands.len()).sum::<usize>()
     }
 
     fn add_replies(&self, replies: impl IntoIterator<Item = ShardInput>, read_bytes: usize) {
@@ -226,13 +220,13 @@ impl ShardInbox {
         }
         let (mut taken, mut bytes) = (0, 0);
         while accepts_commands && taken < COMMANDS_PER_TAKE && bytes < COMMAND_BYTES_PER_TAKE {
-            let Some((commands, credit)) = queues.commands.pop_front() else {
+            let Some(batch) = queues.commands.pop_front() else {
                 break;
             };
-            taken += commands.len();
-            bytes += credit.num_permits();
-            into.extend(commands);
-            drop(credit);
+            queues.turn = batch.turn;
+            taken += batch.commands.len();
+            bytes += batch.credit.bytes();
+            into.extend(batch.commands);
         }
     }
 
@@ -257,7 +251,7 @@ impl ShardInbox {
         queues.replies.clear();
         drop(queues);
         self.reads_drained.notify_all();
-        self.credit.close();
+        self.shares.close();
     }
 
     fn lock(&self) -> MutexGuard<'_, Queues> {

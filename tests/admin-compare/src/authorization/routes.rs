@@ -8,7 +8,7 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 23] = [
+const COUNTERPARTS: [(&str, &str); 26] = [
     // Without a handshake. `server/admin/src/tests/cluster/authorization/gateway.rs` makes one.
     ("GET /ws/", "GET /admin/v2/brokers/version"),
     ("GET /ui", "GET /status.html"),
@@ -48,6 +48,12 @@ const COUNTERPARTS: [(&str, &str); 23] = [
     ("GET /hulse/test/", "GET /admin/v2/bookies/all"),
     ("PUT /hulse/test/", "GET /admin/v2/bookies/all"),
     ("POST /hulse/test/", "GET /admin/v2/bookies/all"),
+    (
+        "GET /hulse/warnings/{tenant}",
+        "GET /admin/v2/persistent/{tenant}/{namespace}",
+    ),
+    ("GET /hulse/warnings/", STATS),
+    ("GET /hulse/warnings", "GET /admin/v2/bookies/all"),
     ("GET /hulse/why/", STATS),
     (
         "GET /admin/v2/broker-stats/destinations",
@@ -104,6 +110,10 @@ pub(super) fn counterpart(route: &str) -> &str {
     }
     if route.ends_with("{topic}/subscriptionExpirationTime") {
         return "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/messageTTL";
+    }
+    // This policy is Hulse's own, and only for the tenant's administrators.
+    if route.ends_with("/silencedWarnings") {
+        return "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/maxMessageSize";
     }
     let found = COUNTERPARTS.iter().find(|(own, _)| route.starts_with(own));
     found.map_or(route, |(_, counterpart)| *counterpart)

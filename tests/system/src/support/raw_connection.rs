@@ -2,8 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::BytesMut;
+use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
-use hulse_pulsar_wire::proto::BaseCommand;
+use hulse_pulsar_wire::proto::{BaseCommand, MessageMetadata};
 use hulse_transcript::{node, parse_command, print_command};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -69,4 +70,24 @@ impl RawConnection {
         ensure!(response.starts_with(expected), "got {response}");
         Ok(())
     }
+}
+
+/// Publishes one entry to `TENANT/NAMESPACE/TOPIC`, and adds the required fields to its metadata.
+pub fn publish_entry(
+    url: &str,
+    topic: &str,
+    metadata: MessageMetadata,
+    payload: &[u8],
+) -> Result<()> {
+    let mut connection = RawConnection::open(url)?;
+    let producer = format!(r#"PRODUCER topic="persistent://{topic}" producer_id=1 request_id=1"#);
+    connection.request(&producer, &[], "PRODUCER_SUCCESS")?;
+    let metadata = MessageMetadata {
+        producer_name: Some("raw".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(1),
+        ..metadata
+    };
+    let entry = encode_entry(&metadata, payload);
+    connection.request("SEND producer_id=1 sequence_id=0", &entry, "SEND_RECEIPT")
 }

@@ -3,6 +3,7 @@
 use crate::admin::report::{cell, members};
 use crate::units::{exact_duration, exact_size, parse_duration, parse_size};
 use hulse_admin::catalog::{Entry, Unit, short_name};
+use hulse_model::number;
 use serde_json::{Map, Value, json};
 
 /// Shown instead of a secret.
@@ -10,12 +11,12 @@ const HIDDEN: &str = "(hidden)";
 
 /// A bare number other than 0 and -1 is refused where Pulsar's unit would surprise.
 fn parse_number(unit: Unit, text: &str) -> Result<Value, String> {
-    let (amount, step) = match (unit, text.parse::<i64>()) {
+    let (amount, step) = match (unit, number::whole::<i64>(text)) {
         _ if text == "unlimited" => return Ok(json!(-1)),
-        (_, Ok(number @ -1..=0)) | (Unit::Count | Unit::Bytes(1), Ok(number)) => {
+        (_, Some(number @ -1..=0)) | (Unit::Count | Unit::Bytes(1), Some(number)) => {
             return Ok(json!(number));
         }
-        (Unit::Count, Err(_)) => return Err("expected a whole number".to_owned()),
+        (Unit::Count, None) => return Err("expected a whole number".to_owned()),
         (Unit::Millis(step), _) => (parse_duration(text)?.as_millis(), step),
         // Rounding up keeps more.
         (Unit::Bytes(step), _) => (

@@ -1,7 +1,7 @@
 //! The limits of `docs/reference/limits.md` from both sides, and the memory that it takes to reach them.
 
 use crate::client::support::block_on;
-use crate::hostile::resources::{MIB, TIMEOUT, peak_of_data};
+use crate::hostile::resources::{MIB, TIMEOUT, cap_memory, peak_of_data};
 use crate::peer::Peer;
 use crate::support::Broker;
 use crate::websocket_client::Socket;
@@ -15,10 +15,12 @@ use std::time::Instant;
 
 const TOPICS: &str = "persistent/public/default";
 
-/// Runs a test, during which the broker's peak memory must grow by less than `growth_max`.
+/// Runs a test, during which the broker's peak memory must grow by less than `growth_max`. Beyond a cap,
+/// its allocations fail.
 pub fn within(growth_max: u64, settings: &[&str], test: impl FnOnce(&Broker)) {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), settings);
+    cap_memory(&broker);
     let before = peak_of_data(&broker);
     test(&broker);
     let grown = peak_of_data(&broker).saturating_sub(before);

@@ -25,6 +25,22 @@ pub fn peak_of_data(broker: &Broker) -> u64 {
     peak(broker) - status_bytes(broker, "RssFile:")
 }
 
+/// Limits the broker's private memory, touched or not, to less than the budget that `hulse config` states.
+pub fn cap_memory(broker: &Broker) {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    let cap = Some(600 * MIB);
+    let limit = Rlimit {
+        current: cap,
+        maximum: cap,
+    };
+    prlimit(
+        Pid::from_raw(broker.pid().cast_signed()),
+        Resource::Data,
+        limit,
+    )
+    .unwrap();
+}
+
 fn status_bytes(broker: &Broker, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix(field));

@@ -69,6 +69,42 @@ fn much_more_than_the_disk_holds_passes_through_it() {
 }
 
 #[test]
+fn a_tenant_that_fills_the_disk_leaves_the_reserve_to_its_neighbour() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = [
+        &SMALL[..],
+        &["hulse.diskSpaceMb=24", "hulse.diskReservePercent=30"],
+    ]
+    .concat();
+    let broker = Broker::start(folder.path(), &settings);
+    for line in [
+        "tenants create neighbour",
+        "namespaces create neighbour/n",
+        "topics create neighbour/n/t",
+        "subscriptions create neighbour/n/t s",
+        "produce neighbour/n/t -m first",
+        "topics create flood",
+        "subscriptions create flood s",
+    ] {
+        broker.run(line);
+    }
+    let mut megabytes = 0;
+    let mut waiting = loop {
+        if let Some(waiting) = publish(&broker) {
+            break waiting;
+        }
+        megabytes += 1;
+        assert!(megabytes < 24, "the disk never filled up");
+    };
+    assert!(broker.run("why flood").contains("kept for other tenants"));
+    let message = "x".repeat(100_000);
+    broker.produce("neighbour/n/t", &[message.as_str(); 10]);
+
+    broker.consume("flood", megabytes * 10, &["-s", "s"]);
+    assert!(waiting.wait().unwrap().success());
+}
+
+#[test]
 fn a_socket_waits_for_space_and_new_http_producers_are_refused() {
     const TOPIC: &str = "persistent/public/default/flood";
     let folder = tempfile::tempdir().unwrap();

@@ -271,3 +271,14 @@ fn pulsar_admin_has_the_older_policy_commands_of_topics() {
         }
     });
 }
+
+#[test]
+fn a_policy_takes_a_whole_number_with_a_point() {
+    with_broker(|broker| {
+        let set = "policies set public/default max-producers-per-topic";
+        broker.run(&format!("{set} 5.0"));
+        assert_eq!(get(broker, &format!("{NAMESPACE}/maxProducersPerTopic")), 5);
+        let refused = run(&mut broker.command(&format!("{set} 5.5")));
+        assert!(!refused.status.success());
+    });
+}

@@ -3,10 +3,9 @@
 
 use super::regions::{TOPICS, admin, block_on, get, publish, record, stats, texts, wait_for};
 use super::replicators::{region, replicate};
-use crate::client::support::keys;
 use crate::support::{Broker, failure, run};
+use hulse_client::Client;
 use hulse_client::schema::{Int64, Utf8};
-use hulse_client::{Client, InitialPosition, OnUnreadable};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -300,38 +299,6 @@ fn compacting_after_a_deletion_or_without_keys_is_a_warning() {
 }
 
 #[test]
-fn a_discarded_message_is_a_warning() {
-    with_broker(&[], |broker| {
-        for topic in ["wrong", "right"] {
-            publish(broker, topic, &texts("m", 0..1), |it| {
-                it.encryption(keys(), ["k"])
-            });
-            broker.produce(topic, &["plain"]);
-        }
-        block_on(async {
-            let client = Client::connect(&broker.url).await.unwrap();
-            let consumer = |topic| {
-                let consumer = client.consumer("s").topic(topic);
-                let consumer = consumer.initial_position(InitialPosition::Earliest);
-                consumer.on_unreadable(OnUnreadable::Discard)
-            };
-            for (builder, first) in [
-                (consumer("right").decryption(keys()), "m0"),
-                (consumer("wrong"), "plain"),
-            ] {
-                let consumer = builder.subscribe().await.unwrap();
-                assert_eq!(
-                    consumer.receive().await.unwrap().payload(),
-                    first.as_bytes()
-                );
-                consumer.close().await.unwrap();
-            }
-        });
-        only_wrong_has(broker, "discarded-message");
-    });
-}
-
-#[test]
 fn skipping_what_a_consumer_has_is_a_warning() {
     with_broker(&[], |broker| {
         block_on(async {
@@ -378,7 +345,7 @@ fn a_commit_after_the_timeout_is_a_warning() {
             let late = client.transaction(Duration::from_millis(1)).await.unwrap();
             wait_for(
                 || broker.run("transactions list --json").trim().to_owned(),
-                "[]",
+                "{}",
             );
             assert!(late.commit().await.is_err());
         });

@@ -81,9 +81,14 @@ impl Inspector<'_> {
     }
 
     fn why_disk_full(&self) -> Option<CodeAndText> {
-        let text = "the disk is nearly full: producers are rejected until space is available";
-        let is_full = self.config.disk_is_full;
-        is_full.then(|| ("disk-full", text.to_owned()))
+        let text = if self.config.disk_is_full {
+            "the disk is nearly full: producers are rejected until space is available"
+        } else if self.config.is_over_disk_share && !self.config.is_non_persistent() {
+            "the disk is nearly full, and its rest is kept for other tenants: producers are rejected until space is available"
+        } else {
+            return None;
+        };
+        Some(("disk-full", text.to_owned()))
     }
 }
 

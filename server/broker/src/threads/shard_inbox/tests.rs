@@ -34,7 +34,7 @@ fn inputs(count: usize) -> Vec<ShardInput> {
 }
 
 fn submit(inbox: &ShardInbox, count: usize) {
-    let credit = inbox.try_credit(1).unwrap();
+    let credit = inbox.shares().own().try_credit(1).unwrap();
     inbox.submit(inputs(count), credit).unwrap();
 }
 

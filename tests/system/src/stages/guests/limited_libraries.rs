@@ -5,11 +5,10 @@ use crate::support::admin::{call_v2, warning_codes};
 use crate::support::broker::Broker;
 use crate::support::java::Program;
 use crate::support::pulsar::Endpoints;
-use crate::support::raw_connection::RawConnection;
+use crate::support::raw_connection::publish_entry;
 use crate::support::{chunks, eventually};
 use anyhow::{Context, Result, ensure};
 use hulse_pulsar_wire::batch::BatchBuilder;
-use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata, SingleMessageMetadata};
 use std::process::Command;
 use xtask::workspace::Workspace;
@@ -61,7 +60,7 @@ pub fn check_consumer(workspace: &Workspace, client: &'static str) -> Result<()>
             uncompressed_size: Some(1),
             ..MessageMetadata::default()
         };
-        publish(&endpoints, metadata, &JAVA_ZLIB)?;
+        publish_entry(&endpoints.url, TOPIC, metadata, &JAVA_ZLIB)?;
         expect(
             &endpoints,
             "incompatible-compression unsupported-chunks unsupported-partial-batch",
@@ -110,19 +109,5 @@ fn publish_batch(broker: &Endpoints, keys: [&str; 2]) -> Result<()> {
         num_messages_in_batch: Some(2),
         ..MessageMetadata::default()
     };
-    publish(broker, metadata, &batch.finish())
-}
-
-fn publish(broker: &Endpoints, metadata: MessageMetadata, payload: &[u8]) -> Result<()> {
-    let mut connection = RawConnection::open(&broker.url)?;
-    let producer = format!(r#"PRODUCER topic="persistent://{TOPIC}" producer_id=1 request_id=1"#);
-    connection.request(&producer, &[], "PRODUCER_SUCCESS")?;
-    let metadata = MessageMetadata {
-        producer_name: Some("p".to_owned()),
-        sequence_id: Some(0),
-        publish_time: Some(1),
-        ..metadata
-    };
-    let entry = encode_entry(&metadata, payload);
-    connection.request("SEND producer_id=1 sequence_id=0", &entry, "SEND_RECEIPT")
+    publish_entry(&broker.url, TOPIC, metadata, &batch.finish())
 }

@@ -5,7 +5,9 @@ use crate::support::admin::{call_v2, warning_codes, warnings};
 use crate::support::broker::RestartableBroker;
 use crate::support::java::Program;
 use crate::support::pulsar::Endpoints;
+use crate::support::raw_connection::publish_entry;
 use anyhow::{Context, Result, ensure};
+use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata};
 use hulse_test_servers::wait_until;
 use std::time::Duration;
 
@@ -65,6 +67,14 @@ impl Player {
             .map(drop),
             ["chunks", topic, bytes, ref chunks @ ..] => {
                 crate::support::chunks::publish(&self.broker, topic, bytes.parse()?, chunks)
+            }
+            ["undecodable", topic] => {
+                let metadata = MessageMetadata {
+                    compression: Some(CompressionType::Zlib as i32),
+                    uncompressed_size: Some(100),
+                    ..MessageMetadata::default()
+                };
+                publish_entry(&self.broker.url, topic, metadata, b"no zlib")
             }
             ["stat", topic, subscription, field] => wait_until(TIMEOUT, || {
                 let path = format!("persistent/{topic}/stats?getPreciseBacklog=true");
