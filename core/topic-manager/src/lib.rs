@@ -316,12 +316,13 @@ impl TopicManager {
                 );
             }
             ManagerInput::DiskSharesExceeded(tenants) => {
+                let is_over = |name: &TopicName| tenants.contains(name.namespace().tenant());
+                self.maintenance.schedule_now(is_over, now.instant);
                 self.for_each_topic(
                     effects,
                     |_| true,
                     |topic, topic_effects| {
-                        let is_over = tenants.contains(topic.name().namespace().tenant());
-                        topic.set_over_disk_share(now, is_over, topic_effects);
+                        topic.set_over_disk_share(now, is_over(topic.name()), topic_effects);
                     },
                 );
                 self.tenants_over_disk_share = tenants;

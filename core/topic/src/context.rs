@@ -105,8 +105,8 @@ pub(crate) struct SharedState {
     pub unknown_chunk: Option<Box<StoredEntry>>,
     /// A cursor moves here once the index knows the messages around.
     pub unknown_target: Option<Box<Position>>,
-    /// Dispatch has found a producer's mistake, and knows only its name.
-    pub warning_of_producer: Option<Box<Warning>>,
+    /// The effects have a warning of mixed keys, of whose producer dispatch knows only the name.
+    pub has_undescribed_producer: bool,
 }
 
 /// The purpose of a log operation in flight.

@@ -63,6 +63,7 @@ mod subscription_control;
 mod termination;
 mod topic_lookup;
 mod waiting_dead_letters;
+mod warnings;
 mod whole_messages;
 mod why_producers;
 mod why_subscriptions;

@@ -200,9 +200,6 @@ impl Topic {
         let was_over = std::mem::replace(&mut self.config.is_over_disk_share, is_over);
         if is_over != was_over && !self.config.is_non_persistent() {
             self.if_open(now, effects, LoadedTopic::apply_disk_state);
-            if is_over {
-                self.trim_if_unsubscribed(now, effects);
-            }
         }
     }
 

@@ -2,8 +2,8 @@
 
 use crate::Code;
 
-/// A client chooses its name, so it is cut to this many characters.
-const NAME_CHARACTERS_MAX: usize = 128;
+/// Clients choose the names, so those are cut to this many characters.
+const NAME_CHARACTERS_MAX: usize = 256;
 
 /// News about the warnings of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Warning {
     /// Names the subscription.
     #[must_use]
     pub fn subscription(mut self, name: &str) -> Warning {
-        self.subscription = Some(name.to_owned());
+        self.subscription = Some(name.chars().take(NAME_CHARACTERS_MAX).collect());
         self
     }
 

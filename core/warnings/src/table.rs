@@ -60,9 +60,9 @@ impl Code {
 
 table! {
     LateSubscription "late-subscription" {
-        condition: "A consumer creates a subscription at the latest position, after stored messages that no other subscription gets. A seek withdraws the warning.",
-        effect: "The subscription began after messages were published, and will never get those.",
-        advice: "Subscribe before you publish, or start at the earliest position.",
+        condition: "A subscription is created at the latest position, after stored messages that no other subscription gets. A seek withdraws the warning.",
+        effect: "The subscription began after messages were published, and does not get those.",
+        advice: "To get those that are still stored, run `hulse subscriptions reset --to earliest`. Next time, subscribe before you publish, or start at the earliest position.",
         settings: &[
             (Java, "subscriptionInitialPosition(SubscriptionInitialPosition.Earliest)"),
             (Python, "initial_position=pulsar.InitialPosition.Earliest"),
@@ -79,7 +79,7 @@ table! {
     MixedKeyBatch "mixed-key-batch" {
         condition: "A sampled batch on a Key_Shared subscription has a message whose key is not the batch's.",
         effect: "A batch has several keys and goes to one consumer, so a key's messages can be processed out of order.",
-        advice: "Have the producer batch by key.",
+        advice: "Have the producer batch by key, or turn batching off, which Go needs with ordering keys.",
         settings: &[
             (Java, "batcherBuilder(BatcherBuilder.KEY_BASED)"),
             (Python, "batching_type=pulsar.BatchingType.KeyBased"),
@@ -91,7 +91,7 @@ table! {
     UnretainedMessages "unretained-messages" {
         condition: "A sampled send goes to a topic without a subscription, retention or compaction. Any of those withdraws the warning.",
         effect: "The topic has no subscription and no retention, so its messages will be deleted.",
-        advice: "Run `hulse subscriptions create`, or set the policy `retention`.",
+        advice: "Run `hulse subscriptions create --position earliest`, or set the policy `retention`.",
         settings: &[],
     }
     IgnoredDelay "ignored-delay" {
@@ -142,11 +142,10 @@ table! {
         settings: &[],
     }
     EndlessBatch "endless-batch" {
-        condition: "Java, Python, Node.js or C++ has had a partly hidden batch for 30 seconds, and has sent neither a batch index ack nor a cumulative one. Such an ack or a disconnect withdraws the warning.",
+        condition: "Python, Node.js or C++ has had a partly hidden batch for 30 seconds. An ack of that batch, any batch index ack or cumulative ack, or a disconnect withdraws the warning.",
         effect: "Part of a batch is filtered or acknowledged, and without batch index acks the library never acknowledges the rest.",
         advice: "Enable batch index acks.",
         settings: &[
-            (Java, "enableBatchIndexAcknowledgment(true)"),
             (Python, "batch_index_ack_enabled=True"),
             (Node, "batchIndexAckEnabled: true"),
             (Cpp, "setBatchIndexAckEnabled(true)"),
@@ -251,8 +250,8 @@ table! {
         settings: &[],
     }
     ConsumerOfDeletedTopic "consumer-of-deleted-topic" {
-        condition: "A topic is deleted under a Java consumer while auto-creation is off.",
-        effect: "The consumer has stopped without an error, and gets nothing even if the topic is created again.",
+        condition: "A topic is deleted under a Java consumer that has no pattern, while auto-creation is off.",
+        effect: "The consumer has given up, and gets nothing even if the topic is created again.",
         advice: "Create the topic, and restart the consumer.",
         settings: &[],
     }

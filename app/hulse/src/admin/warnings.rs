@@ -87,7 +87,7 @@ fn describe(warning: &Value) -> [String; 3] {
     }
     let last_seen = UNIX_EPOCH + Duration::from_millis(warning["lastSeen"].as_u64().unwrap_or(0));
     let age = SystemTime::now().duration_since(last_seen);
-    let age = exact_duration(age.unwrap_or_default().as_secs() * 1000);
+    let age = exact_duration(age.unwrap_or_default().as_secs().max(1) * 1000);
     [
         format!("{heading}: count {}, last {age} ago.", warning["count"]),
         format!("  {}", text(&warning["text"])),

@@ -41,7 +41,7 @@ impl BacklogManager<'_> {
     pub(crate) fn trim_if_disk_full(&mut self, ctx: &mut Context<'_>) {
         let is_settled =
             !self.publisher.has_pending_appends() && !self.ledgers.entry_ranges().is_empty();
-        if !self.config.disk_is_full || !is_settled {
+        if !(self.config.disk_is_full || self.config.is_over_disk_share) || !is_settled {
             return;
         }
         let up_to = self.view().trim_position(self.publisher);

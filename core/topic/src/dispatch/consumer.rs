@@ -119,6 +119,7 @@ impl Consumer {
         Consumer {
             client_key,
             identity: Identity::new(&add.name, add.consumer_id),
+            watch: ConsumerWatch::new(&add),
             name: add.name,
             priority_level: add.priority_level,
             hash_ranges: add.keys.hash_ranges,
@@ -145,7 +146,6 @@ impl Consumer {
             totals: ConsumerTotals::default(),
             last: LastActivity::default(),
             messages_per_entry: MessagesPerEntry::default(),
-            watch: ConsumerWatch::new(&add.client_version),
             info: ConsumerInfo {
                 metadata: add.metadata,
                 client_version: add.client_version,

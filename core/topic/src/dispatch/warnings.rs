@@ -9,7 +9,7 @@ use crate::context::{ClientKey, Context};
 use hulse_events::library::LibraryName;
 use hulse_events::replication::LINK_VERSION_SUFFIX;
 use hulse_events::transactions::TxnAck;
-use hulse_events::{AckId, AckKind, StoredEntry};
+use hulse_events::{AckId, AckKind, AddConsumer, StoredEntry};
 use hulse_model::Position;
 use hulse_pulsar_wire::batch::BatchIter;
 use hulse_pulsar_wire::compression::decompress;
@@ -36,20 +36,24 @@ pub(super) struct ConsumerWatch {
     library: LibraryName,
     /// It is another broker's, and passes the entries on.
     is_link: bool,
+    /// It does not ask for its topic to be created, like a consumer of a pattern.
+    may_follow_pattern: bool,
     has_acked_index: bool,
-    has_acked_cumulatively: bool,
+    /// It has acknowledged cumulatively, or the sampled batch as a whole.
+    completes_batches: bool,
     keyed_batches: u32,
-    /// A batch that a Go consumer has, whose ack will show whether it has batch index acks.
+    /// A batch whose ack will show how the library treats it: any for Go, and a partly hidden one for C++.
     sampled_batch: Option<Position>,
 }
 
 impl ConsumerWatch {
-    pub fn new(client_version: &str) -> ConsumerWatch {
+    pub fn new(add: &AddConsumer) -> ConsumerWatch {
         ConsumerWatch {
-            library: LibraryName::of(client_version),
-            is_link: client_version.ends_with(LINK_VERSION_SUFFIX),
+            library: LibraryName::of(&add.client_version),
+            is_link: add.client_version.ends_with(LINK_VERSION_SUFFIX),
+            may_follow_pattern: !add.force_topic_creation,
             has_acked_index: false,
-            has_acked_cumulatively: false,
+            completes_batches: false,
             keyed_batches: 0,
             sampled_batch: None,
         }
@@ -62,11 +66,10 @@ impl ConsumerWatch {
         )
     }
 
-    /// `Expectation:` Java and C++ wait for an ack of every message of a batch, also of hidden ones.
+    /// `Expectation:` C++ waits for an ack of every message of a batch, also of hidden ones. Java does so only
+    /// before some patch releases.
     fn may_wait_for_hidden(&self) -> bool {
-        matches!(self.library, LibraryName::Java | LibraryName::Cpp)
-            && !self.has_acked_index
-            && !self.has_acked_cumulatively
+        self.library == LibraryName::Cpp && !self.has_acked_index && !self.completes_batches
     }
 
     fn samples_keyed_batch(&mut self) -> bool {
@@ -98,18 +101,21 @@ impl Dispatcher {
             return;
         }
         // A reader is meant to get old and delayed messages, and acknowledges nothing.
-        if self.cursor().is_durable() {
+        let is_durable = self.cursor().is_durable();
+        if is_durable {
             self.inspect_times(consumer, cost, ctx);
-            if cost.permits < cost.batch_size && consumer.watch.may_wait_for_hidden() {
-                ctx.raise(warning(Code::EndlessBatch, &self.name, consumer));
-            }
+        }
+        let may_be_endless =
+            is_durable && cost.permits < cost.batch_size && consumer.watch.may_wait_for_hidden();
+        if may_be_endless {
+            ctx.raise(warning(Code::EndlessBatch, &self.name, consumer));
         }
         if consumer.watch.is_limited() {
             self.inspect_for_limited_library(consumer, entry, cost, ctx);
         }
         if cost.batch_size > 1 {
             let watch = &mut self.consumers[at].watch;
-            if watch.library == LibraryName::Go && ctx.config.settings.transactions.is_enabled {
+            if may_be_endless || watch.library == LibraryName::Go {
                 watch.sampled_batch.get_or_insert(entry.position);
             }
             let keeps_order = self.mode.keys().is_some_and(|keys| keys.keeps_order());
@@ -163,7 +169,8 @@ impl Dispatcher {
             let warning = Warning::new(Code::MixedKeyBatch)
                 .subscription(&self.name)
                 .client(metadata.producer_name, "", "");
-            ctx.shared.warning_of_producer = Some(Box::new(warning));
+            ctx.raise(warning);
+            ctx.shared.has_undescribed_producer = true;
         }
     }
 
@@ -175,11 +182,7 @@ impl Dispatcher {
         ids: &[AckId],
         ctx: &mut Context<'_>,
     ) {
-        // These are the only acks that can change what is known, and most consumers send neither.
-        let is_telling = kind == AckKind::Cumulative || ids.iter().any(|id| id.remaining.is_some());
-        if is_telling || ctx.config.settings.transactions.is_enabled {
-            self.note_acks(sender, kind, ids.iter(), ctx);
-        }
+        self.note_acks(sender, kind, ids.iter(), ctx);
     }
 
     /// Call for each ACK in a transaction.
@@ -194,7 +197,7 @@ impl Dispatcher {
         let Some(consumer) = self.consumers.find(sender) else {
             return;
         };
-        if has_acked_whole_batch {
+        if has_acked_whole_batch && consumer.watch.library == LibraryName::Go {
             ctx.raise(warning(Code::GoTransactionAck, &self.name, consumer));
         }
         if ack.kind == AckKind::Cumulative && !ack.is_in_order {
@@ -224,7 +227,7 @@ impl Dispatcher {
             watch.has_acked_index |= id.remaining.is_some();
             has_sampled_batch |= watch.sampled_batch == Some(id.position);
         }
-        watch.has_acked_cumulatively |= kind == AckKind::Cumulative;
+        watch.completes_batches |= kind == AckKind::Cumulative || has_sampled_batch;
         if has_sampled_batch {
             watch.sampled_batch = None;
         }
@@ -267,10 +270,10 @@ impl Dispatcher {
 
     /// Call when the topic is deleted and will not be created again for its consumers.
     ///
-    /// Expectation: Java gives up on TopicNotFound, and does not tell the application.
+    /// Expectation: Java gives up on TopicNotFound. Only a consumer of a pattern looks for the topic again.
     pub fn report_abandoned_consumers(&self, ctx: &mut Context<'_>) {
         for consumer in self.consumers.iter() {
-            if consumer.watch.library == LibraryName::Java {
+            if consumer.watch.library == LibraryName::Java && !consumer.watch.may_follow_pattern {
                 ctx.raise(warning(Code::ConsumerOfDeletedTopic, &self.name, consumer));
             }
         }

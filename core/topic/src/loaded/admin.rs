@@ -7,7 +7,9 @@ use crate::dispatch::policy::check_properties;
 use crate::ledgers::time_search::TimeSearch;
 use crate::publish::failure::check_writes;
 use crate::subscription::Subscriptions;
-use hulse_events::{AdminOp, AdminResult, ErrorCode, InitialPosition};
+use hulse_events::{AdminOp, AdminResult, ErrorCode, InitialPosition, SeekTarget};
+use hulse_model::Position;
+use hulse_warnings::{Code, Warning};
 
 impl LoadedTopic {
     /// The topic must be ready.
@@ -67,6 +69,9 @@ impl LoadedTopic {
                     is_replicated,
                 ) {
                     Ok(cursor) => {
+                        let is_late = matches!(start, SeekTarget::Id(Position::LATEST, _))
+                            && self.subscriptions.get(&subscription).is_none()
+                            && self.starts_after_messages(&cursor);
                         self.subscriptions.admin_create_subscription(
                             caller,
                             &subscription,
@@ -74,6 +79,10 @@ impl LoadedTopic {
                             ctx,
                         );
                         self.announce_subscription(&subscription, ctx);
+                        if is_late {
+                            let warning = Warning::new(Code::LateSubscription);
+                            self.report_missed_start(&subscription, warning, ctx);
+                        }
                     }
                     Err(error) => caller.reject(ErrorCode::NotAllowedError, error.to_string(), ctx),
                 }

@@ -63,10 +63,14 @@ impl LoadedTopic {
                 let name = add.subscription.clone();
                 let is_late =
                     add.start_rollback_seconds.is_none() && self.starts_after_messages(&cursor);
-                let warning = self.warning_of_missed_start(&add).filter(|_| is_late);
+                let warning = Warning::new(Code::LateSubscription).client(
+                    &add.name,
+                    &add.client_version,
+                    &add.address,
+                );
                 self.create_and_wait(name.clone(), cursor, pending(add), ctx);
                 if is_late {
-                    self.subscriptions.note_missed_start(&name, warning, ctx);
+                    self.report_missed_start(&name, warning, ctx);
                 }
             }
             ConsumerAdmission::CreateSubscription => {

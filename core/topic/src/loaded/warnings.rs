@@ -1,32 +1,43 @@
 //! The warnings that need several components.
 
 use super::LoadedTopic;
+use crate::TopicEffect;
 use crate::context::Context;
 use hulse_cursor::Cursor;
-use hulse_events::{AddConsumer, CursorRole};
-use hulse_warnings::{Code, Warning};
+use hulse_events::CursorRole;
+use hulse_warnings::{Code, Observation, Warning};
 
 impl LoadedTopic {
     /// Whether a new subscription with this cursor would never get a stored message.
     pub(super) fn starts_after_messages(&self, cursor: &Cursor) -> bool {
-        let from_start = Cursor::at(self.ledgers.entry_ranges().start());
+        let ranges = self.ledgers.entry_ranges();
+        let mut from_start = Cursor::at(ranges.start());
+        if let Some(buffer) = self.ledgers.buffer() {
+            from_start.ack_unrecorded(ranges, buffer.aborted());
+        }
         let first = self.ledgers.first_unacked_message(&from_start);
         first.is_some_and(|first| cursor.is_acked(first))
     }
 
-    /// The warning for a consumer whose new subscription does so. To join a topic that others already
-    /// consume is no mistake.
-    pub(super) fn warning_of_missed_start(&self, add: &AddConsumer) -> Option<Warning> {
+    /// Call when a subscription was to be created after stored messages. That may have been refused. To
+    /// join a topic that others already consume is no mistake.
+    pub(super) fn report_missed_start(
+        &mut self,
+        name: &str,
+        warning: Warning,
+        ctx: &mut Context<'_>,
+    ) {
+        if !self.subscriptions.note_missed_start(name) {
+            return;
+        }
         let is_consumed = self.subscriptions.iter().any(|other| {
             other.role() == CursorRole::User
                 && other.cursor().is_durable()
                 && !other.dispatcher().has_missed_start()
         });
-        (!is_consumed).then(|| {
-            Warning::new(Code::LateSubscription)
-                .subscription(&add.subscription)
-                .client(&add.name, &add.client_version, &add.address)
-        })
+        if !is_consumed {
+            ctx.raise(warning.subscription(name));
+        }
     }
 
     fn retains_messages(&self, ctx: &Context<'_>) -> bool {
@@ -49,11 +60,20 @@ impl LoadedTopic {
             self.may_warn_of_retention = false;
             ctx.withdraw(Warning::new(Code::UnretainedMessages));
         }
-        if let Some(mut warning) = ctx.shared.warning_of_producer.take() {
-            if let Some(producer) = &mut warning.client {
+        if std::mem::take(&mut ctx.shared.has_undescribed_producer) {
+            self.describe_producers(ctx.effects);
+        }
+    }
+
+    fn describe_producers(&self, effects: &mut [TopicEffect]) {
+        for effect in effects {
+            if let TopicEffect::Warning(observation) = effect
+                && let Observation::Raised(warning) = &mut **observation
+                && warning.code == Code::MixedKeyBatch
+                && let Some(producer) = &mut warning.client
+            {
                 self.publisher.describe(producer);
             }
-            ctx.raise(*warning);
         }
     }
 

@@ -16,8 +16,8 @@ use std::ops::Range;
 /// A producer's first send is sampled, and then one in so many.
 const SAMPLE_INTERVAL: u64 = 1024;
 
-/// Goroutines that share a producer can make it begin with an id below this.
-const GO_FIRST_ID_MAX: u64 = 1024;
+/// Batching by key, or goroutines that share a producer, can make a library begin with an id below this.
+const REORDERED_FIRST_ID_MAX: u64 = 1024;
 
 /// The most gaps between a producer's sequence ids that are remembered.
 const GAPS_MAX: usize = 8;
@@ -130,11 +130,24 @@ impl Producer {
 
     /// Whether its first send cannot have been numbered by its library, which counts from 0.
     fn has_own_ids(&self, first: &Publish) -> bool {
-        let lowest_own = match self.watch.library {
-            LibraryName::Java | LibraryName::Cpp | LibraryName::Hulse => u64::from(first.messages),
-            LibraryName::Go => GO_FIRST_ID_MAX,
+        let Some(metadata) = metadata_of(&first.entry) else {
+            return false;
+        };
+        let has_key = metadata.partition_key.or(metadata.ordering_key).is_some();
+        let may_be_reordered = match self.watch.library {
+            LibraryName::Go => true,
+            // It sends a batch of one as a plain message.
+            LibraryName::Java => has_key,
+            LibraryName::Cpp | LibraryName::Hulse => {
+                has_key && metadata.num_messages_in_batch.is_some()
+            }
             // They may count their reconnects otherwise.
             _ => return false,
+        };
+        let lowest_own = if may_be_reordered {
+            REORDERED_FIRST_ID_MAX
+        } else {
+            u64::from(first.messages)
         };
         self.epoch == 0 && first.sequence_id >= lowest_own
     }

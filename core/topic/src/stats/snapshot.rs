@@ -135,7 +135,7 @@ pub struct SubscriptionStats {
     pub name: String,
     /// Whether the cursor is persisted. A reader's is not.
     pub is_durable: bool,
-    /// A consumer has created it after stored messages, and it has not been moved since.
+    /// It was created after stored messages, and has not been moved since.
     #[serde(default)]
     pub has_missed_start: bool,
     /// The subscription type; `None` until the first consumer connects.

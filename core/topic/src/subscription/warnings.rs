@@ -7,20 +7,13 @@ use hulse_model::Position;
 use hulse_warnings::{Code, Warning};
 
 impl Subscriptions {
-    /// Call when a subscription was to be created after stored messages. That may have been refused.
-    pub(crate) fn note_missed_start(
-        &mut self,
-        name: &str,
-        warning: Option<Warning>,
-        ctx: &mut Context<'_>,
-    ) {
+    /// Notes that a subscription was created after stored messages. Returns false if it does not exist.
+    pub(crate) fn note_missed_start(&mut self, name: &str) -> bool {
         let Some(subscription) = self.by_name.get_mut(name) else {
-            return;
+            return false;
         };
         subscription.dispatcher.set_missed_start(true);
-        if let Some(warning) = warning {
-            ctx.raise(warning);
-        }
+        true
     }
 
     /// Call when a seek begins. It chooses the position on purpose, and disconnects the consumers.

@@ -18,7 +18,7 @@ fn cost(permits: u32, batch_size: u32, ack_set: Option<AckSet>) -> Disposition {
         is_chunk: false,
         message_bytes: 0,
         due_ms: None,
-        published_ms: Some(0),
+        published_ms: Some(1),
         hash: 0,
     })
 }
@@ -44,11 +44,9 @@ fn entry_costs_its_unacked_messages() {
 
 #[test]
 fn malformed_entry_costs_one_permit() {
-    assert_eq!(compute_cost(b"", None), cost(1, 1, None));
-    assert_eq!(
-        compute_cost(b"\x00\x00\x00\x01\xff", None),
-        cost(1, 1, None)
-    );
+    let one = Disposition::Deliver(PermitCost::ONE);
+    assert_eq!(compute_cost(b"", None), one);
+    assert_eq!(compute_cost(b"\x00\x00\x00\x01\xff", None), one);
 }
 
 #[test]

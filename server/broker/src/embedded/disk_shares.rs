@@ -33,14 +33,21 @@ struct Count {
 /// Follows the bytes that publishing may still use, for the life of the process.
 pub async fn enforce(broker: Arc<BrokerContext>, mut publishable: watch::Receiver<u64>) {
     let percent = broker.settings.disk_reserve_percent;
+    if percent == 0 {
+        return;
+    }
     let mut blocked = BTreeSet::new();
     let mut last_count: Option<Count> = None;
     while publishable.changed().await.is_ok() {
         let left = *publishable.borrow_and_update();
         let disk_bytes = get(&broker.counters.disk_total_bytes);
         let bytes_read = get(&broker.counters.bytes_read);
-        // Offloaded ledgers count as stored, but need no disk.
-        let reserve = |stored: u64| stored.saturating_add(left).min(disk_bytes) / 100 * percent;
+        let reserve = |stored: u64| {
+            // Offloaded ledgers count as stored, but need no disk.
+            let capacity = stored.saturating_add(left).min(disk_bytes);
+            // Space is taken a segment at a time, which would step over a smaller reserve.
+            (capacity / 100 * percent).max(broker.settings.segment_bytes)
+        };
         let stored_max = match &last_count {
             Some(count) if count.at.elapsed() < COUNT_LIFETIME => {
                 count.stored + (bytes_read - count.bytes_read)

@@ -1,7 +1,7 @@
 //! `cargo xtask test lessons`: runs the pages in docs/lessons as a reader would.
 //!
 //! All blocks of a page run in one shell, so that its variables and background jobs last. A `text`
-//! block lists lines that the preceding block must print, as in the README's tour.
+//! block lists lines that the preceding block must print, as in the README's tour. No block may leave a warning.
 
 use super::readme::{Block, blocks, compare};
 use anyhow::{Context, Result, bail, ensure};
@@ -19,6 +19,10 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Printed after each block.
 const SEPARATOR: &str = "-- end of the block --";
+
+/// Runs after each block. The broker may be stopped or paused then.
+const NOTE_WARNINGS: &str =
+    "curl -s -m 1 127.0.0.1:8080/metrics | grep ^hulse_warnings >>warnings.txt || true";
 
 /// A lesson would talk to another program that listens on one of its ports.
 const PORTS: [u16; 10] = [6650, 6651, 6660, 8080, 8081, 3181, 3182, 3183, 12379, 12380];
@@ -120,6 +124,8 @@ fn run_page(
             block.text
         );
     }
+    let warnings = std::fs::read_to_string(folder.join("warnings.txt"))?;
+    ensure!(warnings.is_empty(), "the lesson raises {warnings}");
     Ok(())
 }
 
@@ -132,7 +138,7 @@ fn script(blocks: &[Block]) -> Result<String> {
             "text" => continue,
             other => bail!("a block is in the unsupported language '{other}':\n{text}"),
         };
-        script += &format!("echo '{SEPARATOR}'\n");
+        script += &format!("{NOTE_WARNINGS}\necho '{SEPARATOR}'\n");
     }
     Ok(script)
 }

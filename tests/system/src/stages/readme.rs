@@ -6,8 +6,7 @@
 //! A tour must leave no warning.
 
 use crate::support::broker::Broker;
-use anyhow::{Context, Result, bail, ensure};
-use hulse_admin_compare::http;
+use anyhow::{Context, Result, bail};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -100,22 +99,20 @@ fn run_blocks(workspace: &Workspace, hulse: &Path, python: &str, blocks: &[Block
         }
     }
     let broker = broker.context("the tour starts no broker")?;
-    // The metric needs no credentials, which the tour on security makes for itself.
-    let metrics = http::call(
-        broker.http.trim_start_matches("http://"),
-        "GET",
-        "/metrics",
-        "",
-    )?
-    .body;
-    let warnings = metrics
-        .lines()
-        .filter(|line| line.starts_with("hulse_warnings"));
-    let warnings = Vec::from_iter(warnings);
-    ensure!(
-        metrics.contains("pulsar_") && warnings.is_empty(),
-        "the tour raises {warnings:?}"
-    );
+    let options = if broker.http.starts_with("https") {
+        "--url https://localhost:8443 --tls-trust-certs ca.pem --token-file admin.jwt"
+    } else {
+        "--url http://localhost:8080"
+    };
+    let check = Block {
+        language: "sh".to_owned(),
+        text: format!("hulse warnings {options}"),
+    };
+    compare(
+        &check.text,
+        &run_block(&folder, python, &check)?,
+        "no warnings",
+    )?;
     broker.stop()
 }
 

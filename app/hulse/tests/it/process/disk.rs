@@ -1,7 +1,7 @@
 //! A full disk blocks producers, consumers continue, and consuming frees space.
 
 use crate::client::support::block_on;
-use crate::support::{Broker, hulse};
+use crate::support::{Broker, hulse, wait_for_exit};
 use crate::websocket_client::Socket;
 use hulse_admin_compare::http::call;
 use std::fs::{self, File};
@@ -71,11 +71,8 @@ fn much_more_than_the_disk_holds_passes_through_it() {
 #[test]
 fn a_tenant_that_fills_the_disk_leaves_the_reserve_to_its_neighbour() {
     let folder = tempfile::tempdir().unwrap();
-    let settings = [
-        &SMALL[..],
-        &["hulse.diskSpaceMb=24", "hulse.diskReservePercent=30"],
-    ]
-    .concat();
+    // Segments of 8 MB, which exceed the reserve's percentage, and one ledger that stays open.
+    let settings = ["hulse.diskSpaceMb=128"];
     let broker = Broker::start(folder.path(), &settings);
     for line in [
         "tenants create neighbour",
@@ -89,19 +86,20 @@ fn a_tenant_that_fills_the_disk_leaves_the_reserve_to_its_neighbour() {
         broker.run(line);
     }
     let mut megabytes = 0;
-    let mut waiting = loop {
+    let waiting = loop {
         if let Some(waiting) = publish(&broker) {
             break waiting;
         }
         megabytes += 1;
-        assert!(megabytes < 24, "the disk never filled up");
+        assert!(megabytes < 128, "the disk never filled up");
     };
     assert!(broker.run("why flood").contains("kept for other tenants"));
     let message = "x".repeat(100_000);
     broker.produce("neighbour/n/t", &[message.as_str(); 10]);
 
-    broker.consume("flood", megabytes * 10, &["-s", "s"]);
-    assert!(waiting.wait().unwrap().success());
+    let skip = "/admin/v2/persistent/public/default/flood/subscription/s/skip_all";
+    assert_eq!(call(&broker.web, "POST", skip, "").unwrap().status, 204);
+    assert!(wait_for_exit(waiting).status.success());
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn a_warning_shows_in_its_command_in_why_and_in_the_metric_until_it_is_silenced(
         assert_eq!(reasons[0]["reason"], "caught-up");
         let logged = String::from_utf8(why.stderr).unwrap();
         assert!(
-            logged.contains("will never get those") && !logged.contains('\x1b'),
+            logged.contains("does not get those") && !logged.contains('\x1b'),
             "{logged}"
         );
 
@@ -118,6 +118,17 @@ fn unretained_messages_are_a_warning_until_something_retains_them() {
             wait_for(|| broker.run("warnings"), "no warnings\n");
             run(&mut broker.command("topics delete t --yes --force"));
         }
+    });
+}
+
+#[test]
+fn an_operators_subscription_after_the_messages_is_late_until_it_is_reset() {
+    with_broker(&[], |broker| {
+        broker.produce("t", &["m"]);
+        broker.run("subscriptions create t s");
+        wait_for(|| codes(broker, "t"), ["late-subscription"]);
+        broker.run("subscriptions reset t s --to earliest --yes");
+        assert_eq!(codes(broker, "t"), NONE);
     });
 }
 
