@@ -344,7 +344,8 @@ impl Client {
             Some(Caller::Writer(ledger)) => {
                 self.writers.with(ledger, |writer| {
                     writer.on_metadata(ctx, connections, reply);
-                    self.reads.remember(&writer.progress().ledger);
+                    self.reads
+                        .remember(&writer.progress().ledger, ctx.now.instant);
                 });
             }
             Some(Caller::Recovery(ledger)) => {
@@ -421,7 +422,7 @@ impl Client {
 
     fn finish_recovery(&mut self, ledger: i64, closed: Loaded) {
         let result = closed.map(|closed| {
-            self.reads.remember(&closed);
+            self.reads.remember(&closed, self.ctx.now.instant);
             closed
                 .end()
                 .expect("Invariant: a recovery ends with a closed ledger")

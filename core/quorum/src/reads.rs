@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
-use hulse_model::OpId;
 use hulse_model::ledger::{LedgerError, LedgerReply};
+use hulse_model::{Instant, OpId};
 
 use crate::connections::{Completion, Connections, Outcome};
 use crate::context::{Caller, Context};
@@ -16,6 +17,9 @@ use crate::read::{Read, Source, Status};
 use crate::writer::Progress;
 
 const CACHED_LEDGERS_MAX: usize = 16_384;
+
+/// Nothing tells this client that another one has deleted a ledger, so cached metadata expires.
+const CACHE_AGE_MAX: Duration = Duration::from_secs(600);
 
 /// The entry size assumed for a ledger of unknown length.
 const ENTRY_BYTES_GUESS: usize = 64 * 1024;
@@ -33,8 +37,8 @@ pub(crate) struct Reads {
     /// The reads that wait for each ledger's metadata.
     loading: BTreeMap<i64, Vec<OpId>>,
     cache: BTreeMap<i64, Arc<Ledger>>,
-    /// The cached ledgers, oldest first.
-    cache_order: VecDeque<i64>,
+    /// The cached ledgers, each with the time at which it was cached, oldest first.
+    cache_order: VecDeque<(i64, Instant)>,
 }
 
 impl Reads {
@@ -81,7 +85,7 @@ impl Reads {
         progress: Option<Progress>,
     ) {
         match loaded {
-            Ok(loaded) => self.remember(loaded),
+            Ok(loaded) => self.remember(loaded, ctx.now.instant),
             Err(LedgerError::NoSuchLedger(_)) => self.forget(ledger),
             Err(_) => {}
         }
@@ -108,16 +112,26 @@ impl Reads {
         }
     }
 
-    /// Caches a ledger's metadata if it is closed.
-    pub(crate) fn remember(&mut self, ledger: &Arc<Ledger>) {
-        if ledger.end().is_some() && self.cache.insert(ledger.id, Arc::clone(ledger)).is_none() {
-            self.cache_order.push_back(ledger.id);
-            if self.cache_order.len() > CACHED_LEDGERS_MAX
-                && let Some(oldest) = self.cache_order.pop_front()
-            {
-                self.cache.remove(&oldest);
-            }
+    /// Caches a ledger's metadata if it is closed. Only a new entry evicts old ones, so nothing
+    /// expires while the metadata store is unreachable.
+    pub(crate) fn remember(&mut self, ledger: &Arc<Ledger>, now: Instant) {
+        if ledger.end().is_none() {
+            return;
         }
+        if let Some(cached) = self.cache.get_mut(&ledger.id) {
+            *cached = Arc::clone(ledger);
+            return;
+        }
+        while let Some(&(oldest, cached_at)) = self.cache_order.front() {
+            let is_full = self.cache_order.len() >= CACHED_LEDGERS_MAX;
+            if !is_full && now.since(cached_at) < CACHE_AGE_MAX {
+                break;
+            }
+            self.cache_order.pop_front();
+            self.cache.remove(&oldest);
+        }
+        self.cache.insert(ledger.id, Arc::clone(ledger));
+        self.cache_order.push_back((ledger.id, now));
     }
 
     pub(crate) fn forget(&mut self, ledger: i64) {

@@ -233,3 +233,19 @@ fn invalid_metadata_is_an_error_that_skips_nothing() {
         assert_retryable(cluster.read(1, ledger, 0..1), "is invalid");
     }
 }
+
+#[test]
+fn cached_metadata_of_a_ledger_that_another_client_deleted_expires() {
+    let mut cluster = Cluster::new(2);
+    let deleted = sealed(&mut cluster, 1);
+    cluster.write_key(&ledger_path(deleted), None);
+    sealed(&mut cluster, 1);
+    assert_eq!(cluster.read(0, deleted, 0..1), Ok(entries(0..1)));
+
+    cluster.wait(600 * SECOND);
+    sealed(&mut cluster, 1);
+    assert_eq!(
+        cluster.read(0, deleted, 0..1),
+        Err(LedgerError::NoSuchLedger(deleted))
+    );
+}
