@@ -22,6 +22,8 @@ use tokio::net::TcpListener;
 /// How long a stopping bookie tries to end its metadata session. After that it expires.
 const SESSION_END_TIMEOUT: Duration = Duration::from_secs(2);
 
+const MEMORY_RELEASE_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Arguments of `hulse bookie`.
 #[derive(Args)]
 pub struct BookieArguments {
@@ -102,6 +104,7 @@ async fn serve(
         "hulse is ready: bookie {id} (data in {directory}, metadata on {url}, started in {} ms)",
         started.elapsed().as_millis()
     ));
+    tokio::spawn(release_memory_regularly());
     let ending = tokio::select! {
         ending = node.ended() => Some(ending),
         name = signals.next() => {
@@ -132,6 +135,14 @@ async fn serve(
         }
     }
     Ok(())
+}
+
+/// Free space moves around the heap, and every page that it has ever touched would stay resident.
+async fn release_memory_regularly() {
+    loop {
+        tokio::time::sleep(MEMORY_RELEASE_INTERVAL).await;
+        tokio::task::spawn_blocking(hulse_os_io::memory::release_free_memory);
+    }
 }
 
 async fn start(
