@@ -492,7 +492,7 @@ describe("warnings", { timeout: 500_000 }, () => {
       assert.equal(await tab.page.locator("main img").count(), 0);
       await tab.screenshot(`warnings-${page}`);
       await warnings.getByText("Advice").click();
-      await tab.shows(warnings.locator("code"), "--from earliest");
+      await tab.shows(warnings.locator("code"), "--position earliest");
       await tab.page.setViewportSize({ width: 390, height: 844 });
       assert.equal(await tab.page.evaluate(() => document.documentElement.scrollWidth), 390, page);
       await tab.page.setViewportSize({ width: 1280, height: 860 });
@@ -500,7 +500,7 @@ describe("warnings", { timeout: 500_000 }, () => {
   });
 
   it("shows a subscription its own and those of the whole topic", async () => {
-    await admin("PUT", `${TOPICS}/orders/subscription/audit`);
+    await admin("PUT", `${TOPICS}/orders/subscription/audit`, { ledgerId: -1, entryId: -1 });
     await showsNone("subscription", { topic: "orders", subscription: "audit" });
     const [late] = await admin("GET", "/hulse/warnings");
     const ofTopic = { ...late, code: "late-compaction", subscription: null, client: null, text: MARKUP, advice: `Set \`${MARKUP}\`.` };
