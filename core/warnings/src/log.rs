@@ -115,7 +115,7 @@ impl WarningLog {
         }
     }
 
-    /// Call when a namespace is deleted. Whoever gets its name next must not see its clients.
+    /// Drops a deleted namespace's records, so that a new namespace with that name does not show its clients.
     pub fn forget_namespace(&mut self, namespace: &NamespaceName) {
         self.remove_all(|topic, _| topic.namespace() == namespace);
     }

@@ -311,7 +311,8 @@ impl Subscriptions {
                 None => Ok(()),
             }
         });
-        if let Some(warning) = warning.filter(|_| entries != Some(0)) {
+        let skips_nothing = entries == Some(0);
+        if !skips_nothing && let Some(warning) = warning {
             ctx.raise(warning);
         }
     }

@@ -8,7 +8,7 @@ use crate::warnings::{ListedWarning, Scope};
 pub fn declare(routes: &mut Routes) {
     routes.under("/hulse/warnings")
         .route(GET, "", Superuser, AnyBroker, warnings)
-        // Whoever may list a namespace's topics may read the stats of each.
+        // A role that may list a namespace's topics may also read each topic's stats.
         .route(GET, "/{tenant}/{namespace}", OnNamespace(NamespaceOp::GetTopics), AnyBroker, warnings)
         .route(GET, "/{topic-domain}/{tenant}/{namespace}/{topic}", OnTopic(TopicOp::GetStats), AnyBroker, warnings);
 }

@@ -32,6 +32,11 @@ fn light_traffic_does_not_prevent_release() {
 #[test]
 fn steady_load_releases_memory_once_a_minute() {
     let mut activity = Activity::default();
-    let seconds = (1..=200).filter(|_| activity.should_release(5_000));
-    assert_eq!(Vec::from_iter(seconds), [60, 120, 180]);
+    let mut released_at = Vec::new();
+    for second in 1..=200 {
+        if activity.should_release(5_000) {
+            released_at.push(second);
+        }
+    }
+    assert_eq!(released_at, [60, 120, 180]);
 }
