@@ -188,8 +188,8 @@ pub async fn note_droppable(
 
 /// The ledgers whose references [`remove_references`] may remove although they still exist.
 fn droppable_ledgers(survey: &Survey, references: &References) -> BTreeSet<i64> {
-    let mut ledgers = references.ledgers();
-    ledgers.retain(|ledger| survey.ends.contains_key(ledger));
+    let (mut ledgers, unusable) = (references.ledgers(), survey.unusable());
+    ledgers.retain(|ledger| survey.ends.contains_key(ledger) || unusable.contains(ledger));
     for (path, of_cursor) in references.of_kind(Kind::Cursor) {
         let (topic, name) = path.rsplit_once('/').unwrap_or_default();
         if name == DEDUPLICATION_CURSOR || is_coordinator(path) || !references.has(topic) {
@@ -315,3 +315,6 @@ pub async fn update(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;
