@@ -1,9 +1,9 @@
 //! The client's identity and capabilities, from CONNECT.
 
 use crate::authorization::Principal;
-use hulse_events::ChunkHabits;
 use hulse_events::library::{Library, LibraryName};
 use hulse_events::replication::LINK_VERSION_SUFFIX;
+use hulse_events::{ChunkHabits, ErrorCode};
 use hulse_warnings::{Code, Warning};
 
 /// The newest protocol version this broker speaks.
@@ -84,6 +84,17 @@ impl Peer {
     /// returns if its response arrives while the consumer is subscribing again.
     pub fn may_resubscribe_during_seek(&self) -> bool {
         !self.library.is_before(LibraryName::Cpp, (4, 1))
+    }
+
+    /// `Expectation:` since 4.0.1, the C++ client counts a consumer as connected once it has sent SUBSCRIBE, and
+    /// does not repeat a refused one until it gets CLOSE_CONSUMER. From 4.2 on that holds only for a new consumer.
+    /// A needless close doubles its backoff, so it gets one only for the error that passes quickly.
+    pub fn needs_close_after_refusal(&self, code: ErrorCode) -> bool {
+        let is_before = |version| self.library.is_before(LibraryName::Cpp, version);
+        self.library.name == LibraryName::Cpp
+            && !is_before((4, 0))
+            && !self.client_version.starts_with("Pulsar-CPP-v4.0.0")
+            && (is_before((4, 2)) || code == ErrorCode::ServiceNotReady)
     }
 
     /// `Expectation:` the Go client looks a transaction coordinator up again only when its

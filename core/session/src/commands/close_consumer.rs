@@ -153,7 +153,9 @@ pub(crate) fn disconnect(
     match session.consumers.get(id).map(|consumer| consumer.state) {
         Some(HandleState::Ready) => request_close(session, ctx, id, CloseNotification::Close),
         Some(HandleState::Pending(op_id)) => {
-            cancel(session, ctx, op_id, error);
+            if let Some(PendingRequest::Consumer { request_id, .. }) = session.take_pending(op_id) {
+                super::subscribe::refuse(session, ctx, id, request_id, error);
+            }
             request_close(session, ctx, id, CloseNotification::Nothing);
         }
         Some(HandleState::Closing(_)) | None => {}
@@ -182,7 +184,7 @@ pub(crate) fn send_deferred(session: &mut Session, ctx: &mut Context<'_>, id: Op
     }
 }
 
-fn send_close(
+pub(super) fn send_close(
     session: &mut Session,
     ctx: &mut Context<'_>,
     id: ConsumerId,

@@ -1,9 +1,8 @@
 //! SUBSCRIBE. Response: SUCCESS or ERROR.
 
 use super::schema::{self, SchemaCheck};
-use super::{check_length, pairs, parse_topic, size_of_pairs};
+use super::{check_length, close_consumer, pairs, parse_topic, size_of_pairs};
 use crate::authorization::{Action, Resource, authorize_dead_letter_policy};
-use crate::error_responses;
 use crate::handles::{Consumer, HandleState};
 use crate::pending::PendingRequest;
 use crate::session::{Context, Phase, Session};
@@ -14,14 +13,14 @@ use hulse_events::{
     SubscriptionType, TopicCommand,
 };
 use hulse_model::name::{ENCODED_NAME_BYTES_MAX, NAME_BYTES_MAX, is_dots, url_encode};
-use hulse_model::{AckSet, Position, TopicName};
-use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_model::{AckSet, ConsumerId, Position, TopicName};
 use hulse_pulsar_wire::proto::{
     CommandSubscribe, KeySharedMeta, KeySharedMode, KeyValue, MessageIdData, command_subscribe,
 };
 use hulse_schema_registry::AUTO_CONSUME;
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandSubscribe) {
+    let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
     let mut properties = pairs(command.subscription_properties.clone());
     let allowed = validate(session, &command).and_then(|topic| {
         let (provider, principal) = (&*session.authorization, &session.peer.principal);
@@ -31,12 +30,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
     });
     let (topic, filter) = match allowed {
         Ok(allowed) => allowed,
-        Err(error) => {
-            let response = error_responses::for_command(&Cmd::Subscribe(command), error);
-            return session.reject(ctx, response);
-        }
+        Err(error) => return refuse(session, ctx, consumer_id, request_id, error),
     };
-    let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
     if session.consumers.ready(consumer_id).is_some() {
         return session.send_success(ctx, request_id);
     }
@@ -307,5 +302,20 @@ pub(crate) fn on_rejected(
         return;
     };
     session.consumers.remove(consumer_id);
+    refuse(session, ctx, consumer_id, request_id, error);
+}
+
+/// Answers a SUBSCRIBE with an error.
+pub(crate) fn refuse(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    consumer_id: ConsumerId,
+    request_id: u64,
+    error: BrokerError,
+) {
+    let needs_close = session.peer.needs_close_after_refusal(error.code);
     session.send_error(ctx, request_id, error);
+    if needs_close {
+        close_consumer::send_close(session, ctx, consumer_id, None);
+    }
 }

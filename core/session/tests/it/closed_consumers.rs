@@ -2,7 +2,7 @@
 
 use crate::delivered_entries::{connected, subscribed};
 use crate::frames_and_waking::{frame, handle};
-use hulse_events::{SessionEvent, ToTopic, TopicCommand};
+use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToTopic, TopicCommand};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandCloseConsumer, CommandFlow, CommandSubscribe};
 use hulse_session::{Session, SessionEffect, SessionInput};
@@ -28,9 +28,42 @@ fn a_shutdown_is_not_the_close_of_an_application() {
     assert!(!is_closed_by_broker(frame(close)));
 }
 
+#[test]
+fn cpp_gets_a_close_after_a_refusal_that_it_would_not_repeat() {
+    for (version, code, expected) in [
+        ("Pulsar-CPP-v3.7.2", ErrorCode::ServiceNotReady, false),
+        ("Pulsar-CPP-v4.0.0", ErrorCode::ServiceNotReady, false),
+        ("Pulsar-CPP-v4.0.1", ErrorCode::ConsumerBusy, true),
+        ("Pulsar-CPP-v4.1.0", ErrorCode::PersistenceError, true),
+        ("Pulsar-CPP-v4.2.0", ErrorCode::PersistenceError, false),
+        ("Pulsar-CPP-v4.2.0", ErrorCode::ServiceNotReady, true),
+        ("Pulsar-Java-v4.1.0", ErrorCode::ServiceNotReady, false),
+    ] {
+        let mut session = connected(version);
+        let request_id = request_subscription(&mut session, 7);
+        let error = BrokerError::new(code, "refused");
+        let event = SessionEvent::SubscribeRejected {
+            request_id,
+            consumer_id: 7,
+            error,
+        };
+        let mut sent = Vec::new();
+        for effect in handle(&mut session, 0, SessionInput::Event(event)) {
+            if let SessionEffect::SendFrame(frame) = effect {
+                sent.extend(frame.command.cmd);
+            }
+        }
+        assert!(matches!(sent[0], Cmd::Error(_)));
+        let is_closed =
+            matches!(&sent[1..], [Cmd::CloseConsumer(close)] if close.consumer_id() == 7);
+        assert_eq!(is_closed, expected, "{version} {code:?}");
+    }
+}
+
 const GO: &str = "Pulsar-Go-v0.19.0";
 
-fn subscribe(session: &mut Session, consumer_id: u64) {
+/// Returns the id of the request that the topic gets.
+fn request_subscription(session: &mut Session, consumer_id: u64) -> u64 {
     let subscribe = CommandSubscribe {
         topic: Some("t".to_owned()),
         subscription: Some("s".to_owned()),
@@ -44,13 +77,18 @@ fn subscribe(session: &mut Session, consumer_id: u64) {
             ..
         }) = effect
         {
-            let event = SessionEvent::Subscribed {
-                request_id: add.request_id,
-                consumer_id,
-            };
-            handle(session, 0, SessionInput::Event(event));
+            return add.request_id;
         }
     }
+    panic!("the topic is not asked");
+}
+
+fn subscribe(session: &mut Session, consumer_id: u64) {
+    let event = SessionEvent::Subscribed {
+        request_id: request_subscription(session, consumer_id),
+        consumer_id,
+    };
+    handle(session, 0, SessionInput::Event(event));
 }
 
 /// Whether a FLOW gets a response, which can only be the close again.
