@@ -33,16 +33,16 @@ pub(crate) struct Ledgers {
     buffer: Option<Box<Buffer>>,
     /// Set once a chunk has been published or read.
     chunks: Option<Box<ChunkIndex>>,
-    /// The last entry when the log was opened. Later entries were written since loading.
-    sealed_to: Option<Position>,
     /// Entries were deleted since the log was opened.
     has_trimmed: bool,
-    times: Box<Times>,
+    opened: Box<Opened>,
 }
 
-/// The times that the log reported when it was opened.
+/// What the log reported when it was opened.
 #[derive(Debug, Default)]
-struct Times {
+struct Opened {
+    /// The last entry. Later ones were written since loading.
+    sealed_to: Option<Position>,
     /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
     sealed: Vec<(i64, u64)>,
     history: LogHistory,
@@ -58,8 +58,8 @@ impl Ledgers {
     ) -> Ledgers {
         let message_counts = MessageCounts::new(&entry_ranges, messages);
         let entry_ranges = EntryRanges::new(entry_ranges);
+        let sealed_to = entry_ranges.last();
         Ledgers {
-            sealed_to: entry_ranges.last(),
             entry_ranges,
             sizes: LedgerSizes::new(bytes),
             has_trimmed: false,
@@ -67,7 +67,8 @@ impl Ledgers {
             buffer: None,
             chunks: None,
             message_counts,
-            times: Box::new(Times {
+            opened: Box::new(Opened {
+                sealed_to,
                 sealed,
                 history: LogHistory::default(),
             }),
@@ -79,11 +80,11 @@ impl Ledgers {
     }
 
     pub fn history(&self) -> &LogHistory {
-        &self.times.history
+        &self.opened.history
     }
 
     pub fn set_history(&mut self, history: LogHistory) {
-        self.times.history = history;
+        self.opened.history = history;
     }
 
     pub fn sizes(&self) -> &LedgerSizes {
@@ -121,7 +122,7 @@ impl Ledgers {
 
     pub fn chunks_or_create(&mut self, now: Now) -> &mut ChunkIndex {
         // An older version may have stored chunks before this load.
-        let since = self.sealed_to.map_or(WallTime(0), |_| now.wall);
+        let since = self.opened.sealed_to.map_or(WallTime(0), |_| now.wall);
         self.chunks
             .get_or_insert_with(|| Box::new(ChunkIndex::new(self.entry_ranges.end(), since)))
     }
@@ -203,7 +204,7 @@ impl Ledgers {
 
     /// Whether an entry was stored since the log was opened.
     pub fn has_written(&self) -> bool {
-        self.entry_ranges.last() > self.sealed_to
+        self.entry_ranges.last() > self.opened.sealed_to
     }
 
     pub fn on_stored(&mut self, position: Position, messages: u32, bytes: u64, now: WallTime) {
@@ -230,7 +231,7 @@ impl Ledgers {
             index.on_trimmed(self.entry_ranges.start());
         }
         self.message_counts.on_trimmed(first);
-        self.times
+        self.opened
             .sealed
             .retain(|(ledger, _)| *ledger >= first.ledger);
     }
@@ -255,7 +256,7 @@ impl Ledgers {
     /// All entries up to the result are known to have been stored before `time_ms`.
     pub(crate) fn stored_before(&self, time_ms: u64) -> Position {
         let sealed = self
-            .times
+            .opened
             .sealed
             .iter()
             .filter(|(_, at)| (1..time_ms).contains(at));
@@ -298,7 +299,7 @@ impl Ledgers {
 
     /// When a ledger from before the load was sealed, in Unix milliseconds.
     pub(crate) fn sealed_at_ms(&self, ledger: i64) -> Option<u64> {
-        let found = self.times.sealed.iter().find(|(id, _)| *id == ledger);
+        let found = self.opened.sealed.iter().find(|(id, _)| *id == ledger);
         found.map(|(_, at)| *at)
     }
 }

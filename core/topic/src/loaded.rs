@@ -33,7 +33,7 @@ use crate::stats::Inspector;
 use crate::subscription::Subscriptions;
 use crate::subscription::last_message_id::LastMessageLookup;
 use hulse_events::InactiveTopicMode;
-use hulse_model::{Domain, Instant, TopicName};
+use hulse_model::{Domain, Instant, Position, TopicName};
 
 /// The components of a loaded topic.
 #[derive(Debug)]
@@ -55,6 +55,8 @@ pub(crate) struct LoadedTopic {
     has_held_chunks: bool,
     /// The broker may have the warning that nothing retains the messages, also from an earlier load.
     may_warn_of_retention: bool,
+    /// The last entry when an application last gave up a subscription. It does not miss those up to here.
+    unsubscribed_at: Position,
     /// Admin clients waiting for the log to close.
     unloading: Vec<Caller>,
 }
@@ -87,6 +89,7 @@ impl LoadedTopic {
             last_message_lookup: None,
             has_held_chunks: false,
             may_warn_of_retention: topic.domain() == Domain::Persistent,
+            unsubscribed_at: Position::EARLIEST,
             unloading: Vec::new(),
         }
     }

@@ -60,7 +60,7 @@ impl Code {
 
 table! {
     LateSubscription "late-subscription" {
-        condition: "A subscription is created at the latest position, after stored messages that no other subscription gets. A seek withdraws the warning.",
+        condition: "A subscription is created at the latest position, after messages that were stored since the topic was loaded, and that no other subscription gets or has given up. A seek withdraws the warning.",
         effect: "The subscription began after messages were published, and does not get those.",
         advice: "To get those that are still stored, run `hulse subscriptions reset --to earliest`. Next time, subscribe before you publish, or start at the earliest position.",
         settings: &[
@@ -89,7 +89,7 @@ table! {
         ],
     }
     UnretainedMessages "unretained-messages" {
-        condition: "A sampled send goes to a topic without a subscription, retention or compaction. Any of those withdraws the warning.",
+        condition: "A sampled send goes to a topic without a subscription, retention or compaction, while no reader is connected. Any of the three withdraws the warning.",
         effect: "The topic has no subscription and no retention, so its messages will be deleted.",
         advice: "Run `hulse subscriptions create --position earliest`, or set the policy `retention`.",
         settings: &[],
@@ -280,7 +280,7 @@ table! {
         settings: &[],
     }
     OversizedMessage "oversized-message" {
-        condition: "A WebSocket is closed because a message exceeds its memory.",
+        condition: "A WebSocket of a single topic is closed because a message exceeds its memory.",
         effect: "A message is too large for a WebSocket, which will never receive it.",
         advice: "Raise `webSocketPulsarClientMemoryLimitInMB` to twice the message's size, or use another client.",
         settings: &[],

@@ -345,6 +345,9 @@ impl LoadedTopic {
         let Some(removed) = self.subscriptions.remove_subscription(name, ctx) else {
             return;
         };
+        if caller.is_some() {
+            self.note_unsubscribe(&removed);
+        }
         self.on_subscription_deleted(name, ctx);
         if removed.is_replicator() {
             // A policy may have listed its cluster again meanwhile.

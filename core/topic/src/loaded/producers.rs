@@ -134,10 +134,9 @@ impl LoadedTopic {
     ) {
         let producer_id = publish.producer_id;
         let client_key = (session, producer_id);
-        if !self.publisher.accepts_publish(ctx.config, client_key) {
+        let Some(turn) = self.publisher.accept_send(client_key, &publish, ctx) else {
             return ctx.send_event(session, SessionEvent::Dropped { producer_id });
-        }
-        let turn = self.publisher.inspect_send(client_key, &publish, ctx);
+        };
         // A library has a producer of its own for dead letters, so the first entry shows what it is for.
         if turn.is_first
             && let Some(origin) = hulse_dead_letter::moved_from(&publish.entry)

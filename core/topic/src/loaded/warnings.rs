@@ -3,15 +3,17 @@
 use super::LoadedTopic;
 use crate::TopicEffect;
 use crate::context::Context;
+use crate::subscription::state::Subscription;
 use hulse_cursor::Cursor;
 use hulse_events::CursorRole;
 use hulse_warnings::{Code, Observation, Warning};
 
 impl LoadedTopic {
-    /// Whether a new subscription with this cursor would never get a stored message.
+    /// Whether a new subscription with this cursor would never get a stored message, other than those that
+    /// were given up.
     pub(super) fn starts_after_messages(&self, cursor: &Cursor) -> bool {
         let ranges = self.ledgers.entry_ranges();
-        let mut from_start = Cursor::at(ranges.start());
+        let mut from_start = Cursor::at(ranges.start().max(self.unsubscribed_at));
         if let Some(buffer) = self.ledgers.buffer() {
             from_start.ack_unrecorded(ranges, buffer.aborted());
         }
@@ -35,8 +37,20 @@ impl LoadedTopic {
                 && other.cursor().is_durable()
                 && !other.dispatcher().has_missed_start()
         });
-        if !is_consumed {
+        // Nothing is stored about the subscriptions that were deleted before this load.
+        let may_be_consumed = !self.ledgers.has_written();
+        if !is_consumed && !may_be_consumed {
             ctx.raise(warning.subscription(name));
+        }
+    }
+
+    /// Call when a client or an operator has deleted a subscription.
+    pub(super) fn note_unsubscribe(&mut self, removed: &Subscription) {
+        if removed.is_durable_user()
+            && !removed.dispatcher().has_missed_start()
+            && let Some(last) = self.ledgers.entry_ranges().last()
+        {
+            self.unsubscribed_at = last;
         }
     }
 
@@ -46,9 +60,14 @@ impl LoadedTopic {
             || self.subscriptions.compaction_subscription().is_some()
     }
 
-    /// Call for a sampled send.
+    /// Call for a sampled send. A topic for live readers needs to retain nothing.
     pub(super) fn inspect_retention(&mut self, ctx: &mut Context<'_>) {
-        if !self.retains_messages(ctx) {
+        let has_reader = || {
+            self.subscriptions
+                .iter()
+                .any(|it| !it.cursor().is_durable())
+        };
+        if !self.retains_messages(ctx) && !has_reader() {
             self.may_warn_of_retention = true;
             ctx.raise(Warning::new(Code::UnretainedMessages));
         }

@@ -4,7 +4,7 @@ use super::Publisher;
 use super::deduplication::{DuplicateStatus, EntryIdentity};
 use super::inbound::ReplicatedEntry;
 use super::relayed::incomplete_error;
-use crate::config::TopicConfig;
+use super::warnings::SendTurn;
 use crate::context::{ClientKey, Context};
 use crate::dispatch::PLACEHOLDER_POSITION;
 use bytes::Bytes;
@@ -84,13 +84,21 @@ enum SkipReason {
 }
 
 impl Publisher {
-    /// Whether the producer may publish: it is connected and is not being closed.
-    pub(crate) fn accepts_publish(&self, config: &TopicConfig, client_key: ClientKey) -> bool {
-        self.producers.get(client_key).is_some_and(|producer| {
-            !config.is_shutting_down
-                && producer.close_request.is_none()
-                && !producer.is_disconnecting
-        })
+    /// Call for each SEND. `None` unless the producer may publish: it is connected and is not being closed.
+    pub(crate) fn accept_send(
+        &mut self,
+        client_key: ClientKey,
+        publish: &Publish,
+        ctx: &mut Context<'_>,
+    ) -> Option<SendTurn> {
+        let producer = self.producers.get_mut(client_key)?;
+        if ctx.config.is_shutting_down
+            || producer.close_request.is_some()
+            || producer.is_disconnecting
+        {
+            return None;
+        }
+        Some(producer.inspect_send(publish, self.deduplication.is_enabled(), ctx))
     }
 
     /// Queues a publish that has passed the rate limiter. Returns false if it is rejected or a

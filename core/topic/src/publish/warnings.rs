@@ -58,7 +58,7 @@ impl ProducerWatch {
 }
 
 /// The place of a send among its producer's.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct SendTurn {
     pub is_first: bool,
     /// The checks that cost too much for every send look at this one.
@@ -177,41 +177,35 @@ impl Producer {
             ctx.raise(self.warning(Code::IncompatibleCompression));
         }
     }
-}
 
-impl Publisher {
-    /// Call for each SEND of a connected producer.
-    pub(crate) fn inspect_send(
+    /// Call for each SEND that the topic takes.
+    pub(super) fn inspect_send(
         &mut self,
-        client_key: ClientKey,
         publish: &Publish,
+        is_deduplicated: bool,
         ctx: &mut Context<'_>,
     ) -> SendTurn {
-        let Some(producer) = self.producers.get_mut(client_key) else {
-            return SendTurn::default();
-        };
         let turn = SendTurn {
-            is_first: producer.watch.sends == 0,
-            is_sampled: producer.watch.sends.is_multiple_of(SAMPLE_INTERVAL),
+            is_first: self.watch.sends == 0,
+            is_sampled: self.watch.sends.is_multiple_of(SAMPLE_INTERVAL),
         };
-        producer.watch.sends += 1;
-        if !producer.is_application() {
+        self.watch.sends += 1;
+        if !self.is_application() {
             return turn;
         }
-        producer.inspect_transaction_use(publish, ctx);
+        self.inspect_transaction_use(publish, ctx);
         if turn.is_sampled {
-            producer.inspect_sample(publish, ctx);
+            self.inspect_sample(publish, ctx);
         }
-        if turn.is_first
-            && self.deduplication.is_enabled()
-            && !producer.user_provided_name
-            && producer.has_own_ids(publish)
+        if turn.is_first && is_deduplicated && !self.user_provided_name && self.has_own_ids(publish)
         {
-            ctx.raise(producer.warning(Code::UnnamedProducer));
+            ctx.raise(self.warning(Code::UnnamedProducer));
         }
         turn
     }
+}
 
+impl Publisher {
     /// Call when deduplication has accepted a send, or has found it to be a duplicate.
     pub(super) fn inspect_sequence_id(
         &mut self,

@@ -2,7 +2,7 @@
 //! `guests/transactions/warnings.txt`.
 
 use super::fixture::*;
-use hulse_events::{AckKind, AddProducer, SubscriptionType, TopicCommand};
+use hulse_events::{AckKind, AddProducer, InitialPosition, SubscriptionType, TopicCommand};
 use hulse_model::{Instant, Now};
 use hulse_warnings::{Code, WarningLog};
 use std::time::Duration;
@@ -91,4 +91,46 @@ fn an_unnamed_producer_that_reconnects_continues_its_librarys_ids() {
         fixture.publish(9, 1, 77);
         assert_eq!(shows(&fixture, Code::UnnamedProducer), is_wrong);
     }
+}
+
+#[test]
+fn a_subscription_is_not_late_for_messages_that_an_earlier_one_has_given_up() {
+    for (later_messages, is_late) in [(0, false), (1, true)] {
+        let mut fixture = Fixture::new();
+        consumer(&mut fixture, 1, JAVA, SubscriptionType::Shared);
+        fixture.publish_many(2);
+        fixture.unsubscribe(1, false);
+        for sequence_id in 2..2 + later_messages {
+            fixture.publish(900, 1, sequence_id);
+        }
+        let mut add = subscribe(1, SubscriptionType::Shared);
+        add.initial_position = InitialPosition::Latest;
+        fixture.subscribe(2, add);
+        assert_eq!(shows(&fixture, Code::LateSubscription), is_late);
+    }
+}
+
+#[test]
+fn a_topic_with_a_live_reader_needs_no_retention() {
+    for has_reader in [false, true] {
+        let mut fixture = Fixture::new();
+        if has_reader {
+            let mut add = subscribe(1, SubscriptionType::Exclusive);
+            add.durable = false;
+            fixture.subscribe(1, add);
+        }
+        fixture.publish_many(1);
+        assert_eq!(shows(&fixture, Code::UnretainedMessages), !has_reader);
+    }
+}
+
+#[test]
+fn a_subscription_is_not_late_for_messages_of_an_earlier_load() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
+    fixture.crash();
+    let mut add = subscribe(1, SubscriptionType::Shared);
+    add.initial_position = InitialPosition::Latest;
+    fixture.subscribe(2, add);
+    assert!(!shows(&fixture, Code::LateSubscription));
 }
