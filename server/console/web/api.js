@@ -102,9 +102,10 @@ export function isSignedIn() {
  * @param {string} path
  * @param {Record<string, string>} headers
  * @param {RequestInit} options
+ * @param {(warning: string) => void} [onWarning] Gets the text of the header `Warning`.
  * @returns {Promise<any>}
  */
-async function send(method, path, headers, options = {}) {
+async function send(method, path, headers, options = {}, onWarning) {
   const all = { ...headers, "X-Hulse-Forward": "true", "Content-Type": "application/json" };
   let response, text;
   try {
@@ -118,7 +119,7 @@ async function send(method, path, headers, options = {}) {
   if (response.type === "opaqueredirect") throw new Error("Another cluster serves this; open the console there.");
   if (response.ok) {
     const warning = response.headers.get("warning");
-    if (warning && method !== "GET") session.dispatchEvent(new CustomEvent("warning", { detail: warning.replace(/^199 hulse "|"$/g, "") }));
+    if (warning) onWarning?.(warning.replace(/^199 hulse "|"$/g, ""));
     // A few policies are plain text.
     return text && response.headers.get("content-type")?.startsWith("text/") ? text : JSON.parse(text || "null");
   }
@@ -138,10 +139,11 @@ function report(error) {
  * @param {string} path
  * @param {AbortSignal} signal
  * @param {Record<string, string>} query
+ * @param {(warning: string) => void} [onWarning] Is told if the response is incomplete.
  * @returns {Promise<any>}
  */
-export function get(path, signal, query = {}) {
-  return send("GET", `${path}?${new URLSearchParams(query)}`, credentials, { signal }).catch(report);
+export function get(path, signal, query = {}, onWarning) {
+  return send("GET", `${path}?${new URLSearchParams(query)}`, credentials, { signal }, onWarning).catch(report);
 }
 
 /**
@@ -151,7 +153,8 @@ export function get(path, signal, query = {}) {
  * @returns {Promise<any>}
  */
 export function change(method, path, body) {
-  return send(method, path, credentials, { body }).catch(report);
+  const announce = (/** @type {string} */ detail) => session.dispatchEvent(new CustomEvent("warning", { detail }));
+  return send(method, path, credentials, { body }, announce).catch(report);
 }
 
 /**

@@ -90,7 +90,7 @@ export async function topicPage({ query, signal, identity }) {
       ["Delivered/s", number(rateOut)],
       ["Backlog", size(found.backlogSize)],
       ["Storage", size(found.storageSize)],
-      partitions > 0 ? ["Partitions", number(partitions)] : ["Broker", found.ownerBroker],
+      partitions > 0 ? ["Partitions", number(partitions)] : ["Broker", h("div", { class: "address" }, found.ownerBroker)],
     ]));
     patch(subscriptions, subscriptionsTable(topic.name, found, lags));
     patch(transactions, transactionsSection(topic.name, found, identity.superuser));

@@ -52,13 +52,15 @@ function warningsSection(all, showsTopics) {
 function follow(path, signal, showsTopics, isWanted = () => true) {
   const [errors, content] = [h("div"), h("div")];
   poll(signal, errors, async () => {
+    let incomplete = "";
+    const onWarning = (/** @type {string} */ text) => { incomplete = text; };
     // The page itself says if its topic or namespace does not exist.
     /** @type {Warning[] | null} */
-    const all = await get(`hulse/warnings${path && "/"}${path}`, signal).catch(orNull).catch((cause) => {
+    const all = await get(`hulse/warnings${path && "/"}${path}`, signal, {}, onWarning).catch(orNull).catch((cause) => {
       throw new Error(`The warnings cannot be read: ${reasonOf(cause)}`, { cause });
     });
     const wanted = all?.filter(isWanted) ?? [];
-    patch(content, wanted.length > 0 && warningsSection(wanted, showsTopics));
+    patch(content, wanted.length > 0 && warningsSection(wanted, showsTopics), incomplete !== "" && note(`A broker did not answer: ${incomplete}.`));
   });
   return h("div", { class: "warnings" }, errors, content);
 }
