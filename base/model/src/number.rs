@@ -1,5 +1,16 @@
-//! Integers that are written with a fraction or an exponent, as languages with one type of number
-//! write them. The digits are read exactly: a double would round those above 2^53.
+//! Numbers as users write them. Languages with one type of number give integers a fraction or an exponent.
+//! Their digits are read exactly: a double would round those above 2^53.
+
+use std::str::FromStr;
+
+/// The nearest float or double, also for `NaN` and `Infinity`. `None` if a finite number is out of range.
+#[must_use]
+pub fn floating<T: FromStr + Copy + Into<f64>>(text: &str) -> Option<T> {
+    let number: T = text.parse().ok()?;
+    let has_digits = text.bytes().any(|byte| byte.is_ascii_digit());
+    let has_overflowed = has_digits && number.into().is_infinite();
+    (!has_overflowed).then_some(number)
+}
 
 /// The integer that `5`, `5.0` or `5e2` stands for. `None` for `5.5`, or if it is out of range.
 #[must_use]

@@ -1,6 +1,7 @@
 //! The query parameters of a handshake.
 
 use crate::Refusal;
+use hulse_model::number::whole;
 use std::time::Duration;
 
 /// Decoded query parameters. Of a repeated one the first counts, and unknown ones are ignored, as in
@@ -31,7 +32,7 @@ impl Parameters {
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<Option<u32>, Refusal> {
-        self.parse(name, "a number from 0 to 4294967295", |it| it.parse().ok())
+        self.parse(name, "a number from 0 to 4294967295", whole)
     }
 
     pub(crate) fn millis(&self, name: &str) -> Result<Option<Duration>, Refusal> {

@@ -37,7 +37,12 @@ impl Gateway {
         query: &Parameters,
     ) -> Result<Session, Refusal> {
         let encryption = Encryption::from_query(query)?;
-        let after = |last: &str| last.parse::<i64>().ok()?.checked_add(1)?.try_into().ok();
+        let after = |last: &str| {
+            hulse_model::number::whole::<i64>(last)?
+                .checked_add(1)?
+                .try_into()
+                .ok()
+        };
         let options = ProducerOptions {
             first_sequence_id: query.parse("initialSequenceId", "a number from -1", after)?,
             is_encrypted: encryption.is_some(),

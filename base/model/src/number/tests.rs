@@ -1,4 +1,15 @@
-use super::{truncated, whole};
+use super::{floating, truncated, whole};
+
+#[test]
+fn a_float_is_rounded_once_and_never_to_infinity() {
+    // As a double, this lies exactly between two floats.
+    let above_one = floating::<f32>("1.00000005960464477539062501").unwrap();
+    assert_eq!(above_one.to_bits(), 1.0_f32.to_bits() + 1);
+    assert_eq!(floating::<f32>("1e39"), None);
+    assert_eq!(floating::<f64>("-1e400"), None);
+    assert_eq!(floating("-Infinity"), Some(f64::NEG_INFINITY));
+    assert!(floating::<f32>("NaN").unwrap().is_nan());
+}
 
 #[test]
 fn a_whole_number_is_read_exactly_in_any_notation() {

@@ -4,7 +4,7 @@
 //! A value is parsed one level at a time, because a tree of it can take eighty times its size.
 
 use super::types::{Graph, Kind, PRIMITIVES, Symbols, TypeId};
-use hulse_model::number::whole;
+use hulse_model::number::{floating, whole};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -151,8 +151,10 @@ impl Writer<'_> {
             "long" => self.long(whole(value.get())?),
             "float" => self
                 .bytes
-                .extend((parse::<f64>(value)? as f32).to_le_bytes()),
-            "double" => self.bytes.extend(parse::<f64>(value)?.to_le_bytes()),
+                .extend(floating::<f32>(float_text(value))?.to_le_bytes()),
+            "double" => self
+                .bytes
+                .extend(floating::<f64>(float_text(value))?.to_le_bytes()),
             "bytes" => self.sized(&latin1(value)?),
             _ => self.sized(parse::<String>(value)?.as_bytes()),
         }
@@ -172,6 +174,14 @@ impl Writer<'_> {
 
 fn parse<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Option<T> {
     serde_json::from_str(value.get()).ok()
+}
+
+/// JSON has no numbers for these values, so Avro writes them as strings.
+fn float_text(value: &RawValue) -> &str {
+    match value.get() {
+        name @ (r#""NaN""# | r#""Infinity""# | r#""-Infinity""#) => name.trim_matches('"'),
+        number => number,
+    }
 }
 
 fn latin1(value: &RawValue) -> Option<Vec<u8>> {

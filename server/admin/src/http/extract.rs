@@ -11,7 +11,6 @@ use axum::http::request::Parts;
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
 
 /// The namespace in the path.
 pub struct Namespace(pub NamespaceName);
@@ -33,6 +32,9 @@ pub struct QueryPairs(pub Vec<(String, String)>);
 
 /// The JSON body, whatever its `Content-Type`. An empty body is null.
 pub struct JsonBody<T>(pub T);
+
+/// A JSON body that is a map of properties, whose numbers keep their digits.
+pub struct PropertiesBody<T>(pub T);
 
 /// A boolean query parameter: `true` in any case (Python sends `True`). All else is false.
 #[derive(Clone, Copy, Debug, Default)]
@@ -135,11 +137,21 @@ impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &Api) -> ApiResult<Self> {
-        json::convert(json_of(request).await?, "request body").map(JsonBody)
+        let value = json::parse(&body_of(request).await?)?;
+        json::convert(value, "request body").map(JsonBody)
     }
 }
 
-async fn json_of(request: Request) -> ApiResult<Value> {
+impl<T: DeserializeOwned> FromRequest<Api> for PropertiesBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &Api) -> ApiResult<Self> {
+        let value = json::parse_properties(&body_of(request).await?)?;
+        json::convert(value, "request body").map(PropertiesBody)
+    }
+}
+
+async fn body_of(request: Request) -> ApiResult<Bytes> {
     let body = Bytes::from_request(request, &()).await;
-    json::parse(&body.map_err(|error| ApiError::new(400, error.body_text()))?)
+    body.map_err(|error| ApiError::new(400, error.body_text()))
 }

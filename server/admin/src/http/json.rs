@@ -2,9 +2,12 @@
 //! parser (Jackson) does.
 
 use super::error::{ApiError, ApiResult};
+use hulse_model::number::whole;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
-use serde_json::{Error, Value};
+use serde_json::value::RawValue;
+use serde_json::{Error, Map, Value};
+use std::collections::BTreeMap;
 
 /// An upper bound on the memory that [`parse`] needs for a body. It can be a hundred times the
 /// body's size, because every object allocates a B-tree node.
@@ -30,8 +33,42 @@ pub fn parse(body: &[u8]) -> ApiResult<Value> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(Value::Null);
     }
-    serde_json::from_slice(body)
-        .map_err(|error| ApiError::new(400, format!("the request body is not valid JSON: {error}")))
+    let mut value: Value = serde_json::from_slice(body).map_err(|error| {
+        ApiError::new(400, format!("the request body is not valid JSON: {error}"))
+    })?;
+    if let Some(properties) = value.get_mut("properties")
+        && let Ok(written) = serde_json::from_slice::<WithProperties<'_>>(body)
+    {
+        keep_digits(properties, written.properties.get().as_bytes());
+    }
+    Ok(value)
+}
+
+/// The same for a body that is itself a map of properties.
+pub fn parse_properties(body: &[u8]) -> ApiResult<Value> {
+    let mut properties = parse(body)?;
+    keep_digits(&mut properties, body);
+    Ok(properties)
+}
+
+/// A property is a text. One that is written as a number must not be rounded to a double on its way there.
+fn keep_digits(properties: &mut Value, text: &[u8]) {
+    let is_rounded = |all: &&mut Map<String, Value>| all.values().any(Value::is_f64);
+    let Some(properties) = properties.as_object_mut().filter(is_rounded) else {
+        return;
+    };
+    let all: BTreeMap<String, &RawValue> = serde_json::from_slice(text).unwrap_or_default();
+    for (name, written) in all {
+        if let Some(value) = properties.get_mut(&name).filter(|value| value.is_f64()) {
+            *value = written.get().into();
+        }
+    }
+}
+
+#[derive(serde::Deserialize)]
+struct WithProperties<'a> {
+    #[serde(borrow)]
+    properties: &'a RawValue,
 }
 
 /// Converts JSON to a typed value. `subject` names it in the error.
@@ -45,7 +82,7 @@ pub fn convert<T: DeserializeOwned>(value: Value, subject: &str) -> ApiResult<T>
 /// Unlike Jackson, does not take `""` or `0.5` for 0, which as a limit deletes everything.
 pub fn coerce_integer(value: Value) -> Value {
     let coerced = match &value {
-        Value::String(text) => text.trim().parse::<i64>().ok(),
+        Value::String(text) => whole::<i64>(text.trim()),
         Value::Number(number) if number.is_f64() => {
             let fits = |exact: &f64| *exact == 0.0 || (1.0..i64::MAX as f64).contains(&exact.abs());
             number.as_f64().filter(fits).map(|exact| exact as i64)

@@ -8,6 +8,7 @@ mod source;
 use super::prelude::*;
 use changes::{Change, Outcome};
 use hulse_events::dead_letter::DEAD_LETTERS_LISTED_MAX;
+use hulse_model::number::whole;
 use hulse_model::{Domain, TopicName};
 use listing::Listing;
 use shares::{Selection, Survey};
@@ -202,8 +203,8 @@ fn number(name: &str, text: Option<String>, max: u64) -> ApiResult<Option<NonZer
     let Some(text) = text else {
         return Ok(None);
     };
-    match text.parse::<NonZeroU64>() {
-        Ok(number) if number.get() <= max => Ok(Some(number)),
+    match whole(&text).and_then(NonZeroU64::new) {
+        Some(number) if number.get() <= max => Ok(Some(number)),
         _ => Err(ApiError::new(
             400,
             format!("{name} must be a number from 1 to {max}, not '{text}'"),

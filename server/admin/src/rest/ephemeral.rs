@@ -13,6 +13,7 @@ use axum::http::request::Parts;
 use futures_util::future::BoxFuture;
 use hulse_events::{AdminOp, Control};
 use hulse_model::TopicName;
+use hulse_model::number::whole;
 use hulse_warnings::{Code, Definition};
 use serde_json::Value;
 use std::io;
@@ -96,9 +97,7 @@ struct WaitQuery {
 }
 
 fn number(name: &str, text: Option<&str>, default: u64, max: u64) -> ApiResult<u64> {
-    let number = text
-        .map_or(Some(default), |it| it.parse().ok())
-        .filter(|it| *it <= max);
+    let number = text.map_or(Some(default), whole).filter(|it| *it <= max);
     number.ok_or_else(|| {
         ApiError::new(
             400,

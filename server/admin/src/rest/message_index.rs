@@ -4,6 +4,7 @@ use super::messages::MessageId;
 use super::prelude::*;
 use hulse_events::EntrySelector;
 use hulse_managed_ledger::LedgerDetails;
+use hulse_model::number::whole;
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::entry::broker_entry_metadata;
 
@@ -30,8 +31,8 @@ async fn find(
         return Err(ApiError::new(412, text));
     }
     let index = query.index.as_deref().unwrap_or("0");
-    let index = (index.parse())
-        .map_err(|_| ApiError::new(404, format!("Invalid message index: {index}")))?;
+    let index = whole(index)
+        .ok_or_else(|| ApiError::new(404, format!("Invalid message index: {index}")))?;
     let reason = "GetMessageIDByIndex is not allowed on partitioned-topic";
     broker.require_non_partitioned(&topic, reason).await?;
     memory.reserve_for_messages().await?;

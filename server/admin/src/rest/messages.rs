@@ -8,6 +8,7 @@ use super::prelude::*;
 use crate::http::{header_case, response_memory};
 use hulse_events::transaction_reports::EntryState;
 use hulse_events::{AdminOp, AdminResult, EntrySelector, StoredEntry};
+use hulse_model::number::whole;
 use hulse_model::{Position, TopicName};
 
 #[rustfmt::skip]
@@ -89,8 +90,9 @@ async fn examine(
     let reason = "Examine messages on a partitioned topic is not allowed, please try examine \
                   message on specific topic partition";
     api.broker.require_non_partitioned(&topic, reason).await?;
-    let n = query.message_position.map_or(Ok(1), |n| n.parse::<i64>());
-    let n = n.map_err(|error| ApiError::new(400, format!("invalid messagePosition: {error}")))?;
+    let n = query.message_position.map_or(Some(1), |n| whole::<i64>(&n));
+    let n =
+        n.ok_or_else(|| ApiError::new(400, "invalid messagePosition: it must be an integer"))?;
     let n = n.max(1).unsigned_abs();
     let selector = match query.initial_position.as_deref() {
         Some("earliest") => EntrySelector::FromFirst(n),

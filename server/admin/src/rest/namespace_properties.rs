@@ -33,7 +33,7 @@ async fn get_all(
 async fn update(
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
-    JsonBody(changes): JsonBody<NamespaceProperties>,
+    PropertiesBody(changes): PropertiesBody<NamespaceProperties>,
 ) -> ApiResult<Empty> {
     let entries = changes.into_iter().map(|(key, value)| (key, value.into()));
     let entries = entries.collect();

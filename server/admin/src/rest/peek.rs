@@ -8,6 +8,7 @@ use hulse_console::Page;
 use hulse_events::{EntrySelector, StoredEntry};
 use hulse_managed_ledger::LedgerDetails;
 use hulse_model::Position;
+use hulse_model::number::whole;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek as peek_metadata;
 use serde_json::{Value, json};
@@ -38,11 +39,8 @@ async fn peek(
     target: Target,
     Query(query): Query<PeekQuery>,
 ) -> ApiResult<Json<Value>> {
-    let count = query
-        .count
-        .as_deref()
-        .map_or(Ok(ENTRIES_DEFAULT), str::parse);
-    let Ok(count @ 1..=ENTRIES_MAX) = count else {
+    let count = query.count.as_deref().map_or(Some(ENTRIES_DEFAULT), whole);
+    let Some(count @ 1..=ENTRIES_MAX) = count else {
         let text = format!("count must be from 1 to {ENTRIES_MAX}");
         return Err(ApiError::new(400, text));
     };
@@ -122,7 +120,7 @@ fn is_returned_to_another(entry: &StoredEntry, subscription: &str) -> bool {
 fn first(subscription: Option<&str>, query: &PeekQuery) -> ApiResult<EntrySelector> {
     let (start, is_backward) = (query.start.as_deref(), query.backward.is_true());
     if let Some(name) = subscription {
-        let n = start.unwrap_or("1").parse::<u32>().ok();
+        let n = whole::<u32>(start.unwrap_or("1"));
         let n = n.filter(|n| *n > 0 && !is_backward).ok_or_else(|| {
             let text = "a subscription is read forward, and start counts its entries from 1";
             ApiError::new(400, text)

@@ -156,7 +156,7 @@ async fn set_properties(
     caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
-    JsonBody(properties): JsonBody<Option<Properties>>,
+    PropertiesBody(properties): PropertiesBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
     let mut properties = validate_properties(properties)?;
     caller.authorize_dead_letter_policy(&topic, &name, &mut properties)?;

@@ -45,7 +45,7 @@ async fn get(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<JsonOrEmpty
 async fn update(
     broker: BrokerFacade,
     Topic(topic): Topic,
-    JsonBody(properties): JsonBody<Option<Properties>>,
+    PropertiesBody(properties): PropertiesBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
     require_persistent(&topic, 406, NOT_PERSISTENT)?;
     refuse_shadow(properties.as_ref())?;

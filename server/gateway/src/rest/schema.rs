@@ -6,13 +6,14 @@ use bytes::Bytes;
 use hulse_client::Schema;
 use hulse_client::gateway::{Draft, schema_parts, schema_type};
 use hulse_client::schema::{KeyValue, Raw, SchemaInfo, SchemaType};
-use hulse_model::number::whole;
+use hulse_model::number::{floating, whole};
 use hulse_schema_registry::avro_from_json;
 use jiff::civil::{Date, DateTime, Time};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::str::FromStr;
 
 /// Java's `SchemaInfoImpl`.
 #[derive(Deserialize)]
@@ -112,6 +113,12 @@ fn integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
     whole(text).ok_or_else(|| format!("'{text:.40}' is not an integer of {bits} bits"))
 }
 
+fn float<T: FromStr + Copy + Into<f64>>(text: &str) -> Result<T, String> {
+    let bits = 8 * size_of::<T>();
+    floating(text)
+        .ok_or_else(|| format!("'{text:.40}' is not a floating-point number of {bits} bits"))
+}
+
 /// The formats are those of the Java client's schemas.
 fn encode_one(schema: &SchemaInfo, text: &str) -> Result<Vec<u8>, Box<dyn Error>> {
     let days = |date: Date| {
@@ -130,8 +137,8 @@ fn encode_one(schema: &SchemaInfo, text: &str) -> Result<Vec<u8>, Box<dyn Error>
         SchemaType::Int64 | SchemaType::Date | SchemaType::Time | SchemaType::Timestamp => {
             integer::<i64>(text)?.to_be_bytes().into()
         }
-        SchemaType::Float => text.parse::<f32>()?.to_be_bytes().into(),
-        SchemaType::Double => text.parse::<f64>()?.to_be_bytes().into(),
+        SchemaType::Float => float::<f32>(text)?.to_be_bytes().into(),
+        SchemaType::Double => float::<f64>(text)?.to_be_bytes().into(),
         SchemaType::LocalDate => days(text.parse()?).into(),
         SchemaType::LocalTime => nanos(text.parse()?).into(),
         SchemaType::LocalDateTime => text

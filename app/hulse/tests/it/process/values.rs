@@ -313,3 +313,62 @@ fn a_union_is_its_value_or_has_the_label_of_avros_json() {
         failure(produce(broker, "json --encode", r#"{"f": {"int": 7}}"#));
     });
 }
+
+#[test]
+fn rest_produce_takes_the_names_of_special_numbers_and_no_overflow() {
+    with_broker(|broker| {
+        create(broker, "union", "AVRO", &record(&json!(["null", "double"])));
+        create(broker, "float", "FLOAT", "");
+        for (topic, text) in [("union", r#"{"f": {"double": 1e400}}"#), ("float", "1e39")] {
+            assert_eq!(post_text(broker, topic, text), 400, "{text}");
+        }
+        for (topic, text, bytes) in [
+            ("union", r#"{"f": {"double": "NaN"}}"#, "02000000000000f87f"),
+            ("float", "-Infinity", "ff800000"),
+        ] {
+            assert_eq!(post_text(broker, topic, text), 200, "{text}");
+            assert_eq!(stored(broker, topic), bytes, "{text}");
+        }
+    });
+}
+
+#[test]
+fn properties_keep_their_digits_and_a_query_takes_a_whole_number() {
+    with_broker(|broker| {
+        let request = |method, path: &str, body: &str| {
+            let response = call(&broker.web, method, &format!("/admin/v2/{path}"), body).unwrap();
+            assert!(response.status < 300, "{path}: {}", response.body);
+            response.body
+        };
+        let numbers = r#"{"a": 1.10, "b": 123456789012345678901234567890}"#;
+        let expected = json!({"a": "1.10", "b": "123456789012345678901234567890"});
+        let topic = "persistent/public/default/t";
+        let partitioned = "persistent/public/default/p";
+        request("PUT", topic, numbers);
+        let body = format!(r#"{{"partitions": 1, "properties": {numbers}}}"#);
+        request("PUT", &format!("{partitioned}/partitions"), &body);
+        request("PUT", &format!("{topic}/subscription/s"), "");
+        let subscription = format!("{topic}/subscription/s");
+        for owner in [&subscription, "namespaces/public/default"] {
+            request("PUT", &format!("{owner}/properties"), numbers);
+        }
+        for owner in [
+            topic,
+            partitioned,
+            &subscription,
+            "namespaces/public/default",
+        ] {
+            let found = request("GET", &format!("{owner}/properties"), "");
+            assert_eq!(found.parse::<Value>().unwrap(), expected, "{owner}");
+        }
+        request("POST", &format!("{topic}/messageTTL?messageTTL=5.0"), "");
+        assert_eq!(request("GET", &format!("{topic}/messageTTL"), ""), "5");
+        let peek = call(
+            &broker.web,
+            "GET",
+            &format!("/hulse/peek/{topic}?count=1.0"),
+            "",
+        );
+        assert_eq!(peek.unwrap().status, 200);
+    });
+}

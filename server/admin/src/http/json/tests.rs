@@ -10,6 +10,7 @@ fn memory_estimate_is_an_upper_bound() {
         list("[[[0]]]"),
         list(r#""\\",{"\"":{"a":[1]}}"#),
         format!("{{{}}}", fields.join(",")),
+        format!(r#"{{"properties":{{"a":0.5,{}}}}}"#, fields.join(",")),
         format!(r#""{}""#, r"text\n".repeat(4097)),
     ] {
         let used = allocation_counter::measure(|| drop(parse(body.as_bytes()).unwrap()));
