@@ -31,7 +31,7 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
             return exit::with_errors(exit::USAGE, &errors.0);
         }
     };
-    server::block_on(async {
+    server::block_on(settings.socket_threads, async {
         match serve(settings).await {
             Ok(reason) => {
                 tracing::info!("stopping after {reason}");

@@ -47,16 +47,19 @@ where
     E: Display + Send + 'static,
 {
     log_memory_budget(&settings);
-    block_on(serve(start(settings), storage, started))
+    block_on(
+        settings.socket_threads,
+        serve(start(settings), storage, started),
+    )
 }
 
 /// Prepares the process for a broker, and runs `serve` on its runtime.
-pub fn block_on(serve: impl Future<Output = ExitCode>) -> ExitCode {
+pub fn block_on(socket_threads: usize, serve: impl Future<Output = ExitCode>) -> ExitCode {
     if let Err(error) = hulse_os_io::limits::raise_open_files() {
         tracing::warn!("cannot raise the open file limit: {error}");
     }
     hulse_os_io::memory::configure_malloc();
-    let runtime = match runtime() {
+    let runtime = match runtime_with(socket_threads) {
         Ok(runtime) => runtime,
         Err(error) => {
             return exit::with_error(exit::FAILED, &format!("cannot start threads: {error}"));
@@ -94,8 +97,12 @@ fn log_memory_budget(settings: &BrokerSettings) {
 
 /// The runtime for sockets and timers.
 pub fn runtime() -> std::io::Result<Runtime> {
+    runtime_with(hulse_broker::socket_threads())
+}
+
+fn runtime_with(threads: usize) -> std::io::Result<Runtime> {
     Builder::new_multi_thread()
-        .worker_threads(hulse_broker::socket_threads())
+        .worker_threads(threads)
         .thread_name("hulse-sockets")
         .thread_stack_size(STACK_BYTES)
         .enable_all()

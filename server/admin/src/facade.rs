@@ -20,12 +20,12 @@ pub(crate) use topic_requests::PostedMessage;
 pub(crate) use topics::Partitions;
 
 use crate::http::error::{ApiError, ApiResult};
-use crate::keyed_limiter::KeyedLimiter;
 use crate::overview::history::History;
 use crate::self_check::SelfCheck;
 use broker_client::BrokerClient;
 use hulse_broker::BrokerSettings;
 use hulse_broker::authorization::AuthorizationService;
+use hulse_broker::handle::KeyedLimiter;
 use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient, Urls, get};
 use hulse_model::Now;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ pub mod caller;
 mod connections;
 pub(crate) mod error;
 pub(crate) mod extract;
-mod fair_share;
+pub(crate) mod fair_share;
 pub(crate) mod header_case;
 pub(crate) mod json;
 pub(crate) mod limiter;

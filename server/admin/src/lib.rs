@@ -14,7 +14,6 @@
 pub mod authorization;
 mod facade;
 mod http;
-mod keyed_limiter;
 mod metrics;
 pub mod overview;
 mod ownership;

@@ -30,6 +30,7 @@ pub(crate) use totals::as_json;
 
 use crate::facade::BrokerFacade;
 use crate::http::error::ApiResult;
+use crate::http::fair_share::Grant;
 use crate::http::limiter::{RequestLimiter, RequestPermit};
 use hulse_broker::handle::get;
 use hulse_shard::PublishLatency;
@@ -41,16 +42,14 @@ use topics::ShardRates;
 
 /// Limits concurrent responses that cover all topics. With 100,000 topics, each holds about 12 MB
 /// until it is sent.
-const CONCURRENT_SCRAPES_MAX: usize = 2;
+const CONCURRENT_STATS_MAX: usize = 2;
 
 /// Well below the 10 s that Prometheus allows a scrape by default.
 const STORAGE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Limits concurrent scrapes and keeps the previous scrape's totals.
+/// Limits concurrent stats of all topics, and keeps the previous scrape's totals.
 pub struct MetricsManager {
     limiter: RequestLimiter,
-    /// Apart from `limiter`, because scrapes may need no credentials.
-    scrape_limiter: RequestLimiter,
     /// Indexed by shard.
     shard_rates: Mutex<Vec<ShardRates>>,
     offload_rates: Mutex<offload::OffloadRates>,
@@ -59,8 +58,7 @@ pub struct MetricsManager {
 impl Default for MetricsManager {
     fn default() -> MetricsManager {
         MetricsManager {
-            limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading stats of all topics"),
-            scrape_limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading metrics"),
+            limiter: RequestLimiter::new(CONCURRENT_STATS_MAX, "reading stats of all topics"),
             shard_rates: Mutex::default(),
             offload_rates: Mutex::default(),
         }
@@ -73,9 +71,8 @@ impl MetricsManager {
         self.limiter.acquire().await
     }
 
-    /// Collects all metrics. The text is rendered while it is sent.
-    pub async fn scrape(&self, broker: &BrokerFacade) -> ApiResult<MetricsText> {
-        let permit = self.scrape_limiter.acquire().await?;
+    /// Collects all metrics. The text is rendered while it is sent, and holds `grant` until then.
+    pub async fn scrape(&self, broker: &BrokerFacade, grant: Grant) -> MetricsText {
         let mut samples = Samples::new(&broker.settings().cluster);
         if !broker.settings().metrics.per_topic {
             samples.sum_by_namespace();
@@ -127,7 +124,7 @@ impl MetricsManager {
             histograms.push_str(&format!("# TYPE {name} histogram\n"));
             histogram.render(name, &labels, &mut histograms);
         }
-        Ok(samples.finish(histograms).with_permit(permit))
+        samples.finish(histograms).with_grant(grant)
     }
 }
 

@@ -22,7 +22,7 @@ mod lag;
 mod lookup;
 mod message_index;
 pub(crate) mod messages;
-mod metrics;
+pub(crate) mod metrics;
 mod namespace_bundles;
 mod namespace_policies;
 mod namespace_properties;

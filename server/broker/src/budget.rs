@@ -4,7 +4,7 @@
 use crate::connection::CONNECTION_READ_BYTES_MAX;
 use crate::embedded::METADATA_CACHE_BYTES;
 use crate::listener::FileBudget;
-use crate::memory_manager::{INBOUND_BYTES_MAX, OUTBOUND_BYTES_MAX};
+use crate::memory_manager::OUTBOUND_BYTES_MAX;
 use crate::settings::BrokerSettings;
 use crate::threads::shard_inbox::READ_BYTES_MAX;
 use crate::threads::shard_share::COMMAND_BYTES_MAX;
@@ -48,8 +48,8 @@ pub fn budgets(settings: &BrokerSettings, http: impl IntoIterator<Item = Budget>
         ),
         budget(
             "large messages being received",
-            u64::from(INBOUND_BYTES_MAX),
-            None,
+            u64::from(settings.inbound_bytes),
+            Some("hulse.largeMessageMemoryMb"),
         ),
         budget(
             match settings.publish_buffer_bytes {

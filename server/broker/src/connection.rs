@@ -11,6 +11,7 @@ mod effects;
 mod inbound;
 mod memory;
 mod outbox;
+pub(crate) mod read_turns;
 pub(crate) mod refusal_log;
 mod reservation;
 mod transport;
@@ -33,6 +34,7 @@ pub use inbound::READ_BYTES_MAX as CONNECTION_READ_BYTES_MAX;
 use inbound::{Inbound, ReadOutcome};
 use memory::wait_writable;
 use outbox::Outbox;
+use read_turns::ReadTurn;
 use reservation::MemoryReservation;
 use std::io;
 use std::net::SocketAddr;
@@ -67,6 +69,7 @@ pub struct Connection {
     inbound: Inbound,
     outbox: Outbox,
     commands: CommandQueue,
+    read_turn: ReadTurn,
     reservation: MemoryReservation,
     /// An evicted entry is being read back from the log.
     is_reloading: bool,
@@ -96,6 +99,7 @@ enum WakeReason {
     Events(EventBatch),
     Authenticated(authentication::Outcome),
     Submitted,
+    ReadTurn,
     Writable,
     Readable,
     /// Memory for a large inbound message was granted.
@@ -155,6 +159,7 @@ impl Connection {
             inbound,
             outbox: Outbox::default(),
             commands: CommandQueue::default(),
+            read_turn: ReadTurn::default(),
             reservation,
             is_reloading: false,
             is_socket_full: false,
@@ -187,6 +192,7 @@ impl Connection {
     /// Serves the peer until one side closes.
     pub async fn serve(mut self) {
         let end = self.run().await;
+        self.read_turn.leave_queue();
         match &end {
             // A command has asked who this broker is.
             ExitReason::Closed(CloseReason::InvalidFrame(_)) if self.is_described => {}
@@ -261,6 +267,7 @@ impl Connection {
             }
             if let Some(reason) = &self.closing {
                 let reason = reason.clone();
+                self.read_turn.leave_queue();
                 return self.final_flush(reason).await;
             }
             if self.wake_at != sleeping_until {
@@ -290,6 +297,7 @@ impl Connection {
                     self.handle_input(SessionInput::Authenticated(outcome));
                     self.apply_effects();
                 }
+                Ok(WakeReason::ReadTurn) => {}
                 Ok(WakeReason::Writable) => self.start_reload(),
                 Ok(WakeReason::WriteStalled) => self.evict_or_abort(),
                 Ok(WakeReason::ReadStalled) => {
@@ -313,6 +321,7 @@ impl Connection {
                     if self.reservation.awaits_permit()
                         || self.commands.is_waiting()
                         || self.is_throttled
+                        || self.read_turn.is_over()
                     {
                         self.handle_input(SessionInput::ReadSuspended);
                     }
@@ -342,6 +351,7 @@ impl Connection {
             && !self.is_throttled
             && !self.commands.is_waiting()
             && !self.undecoded
+            && !self.read_turn.is_over()
             && !self.reservation.awaits_permit();
         let must_write = !self.outbox.is_empty() && !self.is_reloading;
         let is_evicted = self.outbox.next_to_reload().is_some();
@@ -366,6 +376,7 @@ impl Connection {
                 Err(_) => Err(ExitReason::Shutdown),
             },
             () = evicted(&mut self.ticket), if self.ticket.is_some() => Err(ExitReason::Disconnected(None)),
+            () = self.read_turn.begin_next() => Ok(WakeReason::ReadTurn),
             outcome = authentication::finish(&mut self.authenticating) => Ok(WakeReason::Authenticated(outcome)),
             events = self.mailbox.recv() => events.map(WakeReason::Events).ok_or(ExitReason::Shutdown),
             submitted = self.commands.submit_next(&self.broker) => {
@@ -399,6 +410,8 @@ impl Connection {
                 self.reservation.record_read(count);
                 add(&self.broker.counters.bytes_read, count as u64);
                 self.undecoded = true;
+                let caller = self.commands.caller(self.session.role());
+                (self.read_turn).record_read(count, &self.broker.read_turns, caller);
                 Ok(true)
             }
             ReadOutcome::WouldBlock => Ok(true),

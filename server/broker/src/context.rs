@@ -2,6 +2,7 @@
 
 use crate::authorization::AuthorizationService;
 use crate::cluster::ClusterHandle;
+use crate::connection::read_turns::ReadTurns;
 use crate::connection::refusal_log::RefusalLog;
 use crate::memory_manager::MemoryManager;
 use crate::registry::SessionRegistry;
@@ -70,6 +71,7 @@ pub struct BrokerContext {
     pub(crate) remotes: Arc<crate::replication::Endpoints>,
     pub(crate) consumer_groups: Arc<crate::consumer_groups::ConsumerGroups>,
     pub(crate) refusals: RefusalLog,
+    pub(crate) read_turns: ReadTurns,
     pub(crate) ledgers: Arc<dyn LedgerStore>,
     /// The driver of the object stores.
     pub offloader: Arc<hulse_offload::Offloader>,

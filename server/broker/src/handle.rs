@@ -7,6 +7,7 @@ pub use crate::components::topic_settings;
 pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
 pub use crate::counters::{Counters, get};
+pub use crate::keyed_limiter::KeyedLimiter;
 pub use crate::listener::{
     HTTP_RESERVED_FILES, check_descriptor, configure as configure_socket, connect_in_process,
     http_files_max, serve_upgraded,

@@ -48,6 +48,7 @@ mod warnings;
 
 mod counters;
 mod histogram;
+mod keyed_limiter;
 mod log_limiter;
 
 use hulse_journal::{inline_poll, supervisor};

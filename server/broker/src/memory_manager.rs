@@ -2,7 +2,7 @@
 //!
 //! Per-connection limits add up with the number of connections, so three totals are also bounded:
 //! - **Inbound**: a large message needs a permit before more than its prefix is read. Reading
-//!   pauses until it has one.
+//!   pauses until it has one. One caller's slow uploads can hold only a share of the permits.
 //! - **Pending publishes**: a message counts until its receipt, whether it waits for a shard, a
 //!   rate limit or the disk. At the limit, connections with pending publishes stop reading.
 //! - **Outbound**: entries for a stalled socket are evicted and reloaded from the log once it is
@@ -11,14 +11,15 @@
 //! A peer is disconnected only if it blocks others and its memory cannot be freed otherwise; see
 //! [`write_stall_timeout`].
 
+use crate::keyed_limiter::KeyedLimiter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-/// Total size of the large messages being received.
-pub const INBOUND_BYTES_MAX: u32 = 24 * 1024 * 1024;
+/// The default for `hulse.largeMessageMemoryMb`: the total size of the large messages being received.
+pub const DEFAULT_INBOUND_BYTES: u32 = 24 * 1024 * 1024;
 
 /// The default for `maxMessagePublishBufferSizeInMB`. A busy write path alone holds about 50 MB,
 /// which must not cause throttling.
@@ -81,6 +82,9 @@ pub fn write_stall_timeout(outbound_bytes: u64, kind: OutboundKind) -> Option<Du
 #[derive(Debug)]
 pub struct MemoryManager {
     inbound: Arc<Semaphore>,
+    inbound_bytes_max: u32,
+    /// By caller. Each is two thirds of `inbound`, which by default leaves room for the largest message.
+    inbound_shares: KeyedLimiter,
     /// Connections waiting for an `inbound` permit.
     waiters: AtomicU32,
     /// Total over all connections.
@@ -94,19 +98,25 @@ pub struct MemoryManager {
 }
 
 /// Memory for one large inbound message, released on drop.
-pub type InboundPermit = OwnedSemaphorePermit;
+#[derive(Debug)]
+pub struct InboundPermit {
+    _of_share: OwnedSemaphorePermit,
+    _of_total: OwnedSemaphorePermit,
+}
 
 impl Default for MemoryManager {
     fn default() -> MemoryManager {
-        MemoryManager::new(DEFAULT_PUBLISH_BUFFER_BYTES)
+        MemoryManager::new(DEFAULT_INBOUND_BYTES, DEFAULT_PUBLISH_BUFFER_BYTES)
     }
 }
 
 impl MemoryManager {
-    /// Creates a manager with the given publish buffer size; 0 means unlimited.
-    pub fn new(pending_publish_bytes_max: u64) -> MemoryManager {
+    /// A publish buffer of 0 bytes is unlimited.
+    pub fn new(inbound_bytes_max: u32, pending_publish_bytes_max: u64) -> MemoryManager {
         MemoryManager {
-            inbound: Arc::new(Semaphore::new(INBOUND_BYTES_MAX as usize)),
+            inbound: Arc::new(Semaphore::new(inbound_bytes_max as usize)),
+            inbound_bytes_max,
+            inbound_shares: KeyedLimiter::new(inbound_bytes_max as usize / 3 * 2),
             waiters: AtomicU32::new(0),
             pending_publish_bytes: AtomicU64::new(0),
             pending_publish_bytes_max: pending_publish_bytes_max.into(),
@@ -117,14 +127,21 @@ impl MemoryManager {
 
     /// Acquires a permit for a message of this size, in FIFO order. Never returns `None` while the
     /// broker runs.
-    pub async fn acquire_inbound(self: Arc<Self>, bytes: u32) -> Option<InboundPermit> {
+    pub async fn acquire_inbound(
+        self: Arc<Self>,
+        caller: String,
+        bytes: u32,
+    ) -> Option<InboundPermit> {
         let _waiter = Waiter::new(&self);
-        let bytes = bytes.min(INBOUND_BYTES_MAX);
+        let bytes = bytes.min(self.inbound_bytes_max);
         let inbound = Arc::clone(&self.inbound);
-        let permit = inbound.acquire_many_owned(bytes).await.ok();
+        let permit = InboundPermit {
+            _of_share: self.inbound_shares.acquire_many(&caller, bytes).await?,
+            _of_total: inbound.acquire_many_owned(bytes).await.ok()?,
+        };
         // The message will also need outbound memory, possibly for many consumers.
         let _ = timeout(OUTBOUND_DRAIN_TIMEOUT, self.wait_for_outbound_capacity()).await;
-        permit
+        Some(permit)
     }
 
     /// Completes when a permit holder has been stalled for too long and another connection is

@@ -1,6 +1,7 @@
 //! Runs `hulse_resources` operations against the metadata store.
 
 use crate::context::BrokerContext;
+use crate::keyed_limiter::KeyedLimiter;
 use crate::metadata::change_feed::ChangeFeed;
 use crate::metadata::topic_watch::TopicWatchManager;
 use hulse_events::{
@@ -22,6 +23,9 @@ use tokio::time::timeout;
 /// Further operations wait for a permit.
 const CONCURRENT_OPS_MAX: usize = 64;
 
+/// The topic lists of one tenant that are built at once for the binary protocol. Others wait.
+const LISTS_PER_TENANT_MAX: usize = 4;
+
 /// Timeout for one round trip to the metadata store.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,6 +45,7 @@ pub struct ResourcesClient {
     /// The broker's `maxTopicsPerNamespace`.
     default_topics_max: AtomicU64,
     permits: Semaphore,
+    lists: KeyedLimiter,
     non_persistent: OnceLock<NonPersistentSource>,
     /// The topic list watchers.
     pub watchers: Arc<TopicWatchManager>,
@@ -65,6 +70,7 @@ impl ResourcesClient {
             permissions: Arc::default(),
             default_topics_max: AtomicU64::new(0),
             permits: Semaphore::new(CONCURRENT_OPS_MAX),
+            lists: KeyedLimiter::new(LISTS_PER_TENANT_MAX),
             non_persistent: OnceLock::new(),
             watchers,
         }
@@ -315,6 +321,7 @@ impl ResourcesClient {
         request: TopicListRequest,
     ) -> Result<Vec<String>, BrokerError> {
         let metadata_error = |text: String| BrokerError::new(ErrorCode::MetadataError, text);
+        let _permit = self.lists.acquire(request.namespace.tenant()).await;
         let mut names = Vec::new();
         if request.non_persistent {
             let listed = match self.non_persistent.get() {

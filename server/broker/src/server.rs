@@ -4,6 +4,7 @@ use crate::addresses::Urls;
 use crate::authorization::AuthorizationService;
 use crate::cluster::{self, ClusterStores};
 use crate::connection::BrokerStage;
+use crate::connection::read_turns::ReadTurns;
 use crate::consumer_groups::ConsumerGroups;
 use crate::context::{BrokerContext, Services};
 use crate::embedded::DataDirectory;
@@ -217,7 +218,10 @@ impl Broker {
         let policies =
             PolicyNotifier::start(&metadata, &settings, inboxes.clone(), Arc::clone(&warnings))
                 .await?;
-        let memory = Arc::new(MemoryManager::new(settings.publish_buffer_bytes));
+        let memory = Arc::new(MemoryManager::new(
+            settings.inbound_bytes,
+            settings.publish_buffer_bytes,
+        ));
         let registry = Arc::new(SessionRegistry::new(Arc::clone(&memory)));
         let sessions = Arc::clone(&registry);
         let recheck = move || sessions.recheck_permissions();
@@ -278,6 +282,7 @@ impl Broker {
             inactive_topics: crate::inactive_topics::InactiveTopics::new(),
             shutdown_request: Default::default(),
             refusals: Default::default(),
+            read_turns: ReadTurns::new(settings.socket_threads),
             warnings,
             ledgers: Arc::clone(&storage.ledgers),
             offloader: components::new_offloader(&settings, &storage),

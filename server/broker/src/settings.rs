@@ -140,10 +140,14 @@ pub struct BrokerSettings {
     /// Total size of pending publishes at which connections that have any stop reading; 0 means
     /// unlimited (`maxMessagePublishBufferSizeInMB`).
     pub publish_buffer_bytes: u64,
+    /// Total size of the large messages that are being received (`hulse.largeMessageMemoryMb`).
+    pub inbound_bytes: u32,
     /// Size of the cache of recent entries, across all shards (`managedLedgerCacheSizeMB`).
     pub tail_cache_bytes: u64,
     /// Number of shards, each with its own thread and subset of the topics (`hulse.shards`).
     pub shards: u32,
+    /// Threads for network I/O and HTTP requests (`hulse.socketThreads`).
+    pub socket_threads: usize,
     /// Threads that read old entries from disk (`hulse.readerThreads`).
     pub reader_threads: u32,
     /// Disk space limit; 0 means the whole disk (`hulse.diskSpaceMb`).
@@ -283,8 +287,10 @@ impl Default for BrokerSettings {
             edge: EdgeEndpoint::default(),
             offloader: hulse_offload::Settings::default(),
             publish_buffer_bytes: DEFAULT_PUBLISH_BUFFER_BYTES,
+            inbound_bytes: crate::memory_manager::DEFAULT_INBOUND_BYTES,
             tail_cache_bytes: 64 * MIB,
             shards: crate::threads::sizing::default_shards(),
+            socket_threads: crate::socket_threads(),
             reader_threads: 1,
             disk_bytes_max: 0,
             disk_reserve_percent: 5,

@@ -447,6 +447,15 @@ const SETTERS: &[(&str, Setter)] = &[
         set(&mut s.metrics.has_partition_label, boolean(v))
     }),
     ("hulse.shards", |s, v| set(&mut s.shards, number(v))),
+    ("hulse.socketThreads", |s, v| {
+        set(&mut s.socket_threads, number(v))
+    }),
+    ("hulse.largeMessageMemoryMb", |s, v| {
+        set(
+            &mut s.inbound_bytes,
+            number(v).map(|megabytes: u32| megabytes << 20),
+        )
+    }),
     ("hulse.readerThreads", |s, v| {
         set(&mut s.reader_threads, number(v))
     }),

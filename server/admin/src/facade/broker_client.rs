@@ -1,8 +1,8 @@
 //! The HTTP client for requests to other brokers.
 
-use crate::keyed_limiter::KeyedLimiter;
 use axum::body::Bytes;
 use axum::http::header::CONTENT_TYPE;
+use hulse_broker::handle::KeyedLimiter;
 use hulse_util::credentials::Credentials;
 use hulse_util::http::reqwest::{self, Client};
 use hulse_util::http::root_cause;

@@ -5,7 +5,7 @@
 
 use super::BrokerFacade;
 use super::topic_requests::{TopicCall, TopicReply, TopicRequest, not_ready};
-use crate::keyed_limiter::KeyedLimiter;
+use hulse_broker::handle::KeyedLimiter;
 use hulse_broker::handle::{RemoteCall, RemoteCalls};
 use hulse_events::transactions::{TxnReply, TxnRequest, TxnResult};
 use hulse_events::{AdminOp, AdminResult, BrokerError, ErrorCode};

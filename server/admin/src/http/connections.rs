@@ -16,7 +16,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -59,6 +59,9 @@ struct ConnectionState {
     peer: SocketAddr,
     descriptor: OnceLock<RawFd>,
     count: AtomicUsize,
+    /// A request waits for its share, or its refusal is not written yet. An eviction refuses it at once, and
+    /// closes the connection after that write.
+    is_unadmitted: AtomicBool,
     /// Set when a TLS handshake completes, with the client's verified certificate.
     tls: Arc<OnceLock<Option<PeerCertificate>>>,
     /// Held until a request has authenticated.
@@ -124,6 +127,7 @@ impl ActiveRequests {
     ) -> ApiResult<AdmittedRequest> {
         // Waiting must not count towards the idle timeout.
         let _guard = self.begin();
+        self.0.is_unadmitted.store(true, Ordering::Relaxed);
         let grant = tokio::select! {
             biased;
             _ = self.0.slot.eviction() => {
@@ -132,6 +136,7 @@ impl ActiveRequests {
             }
             grant = requests.acquire(account, 1) => grant?,
         };
+        self.0.is_unadmitted.store(false, Ordering::Relaxed);
         self.0.slot.on_admitted();
         Ok(AdmittedRequest {
             connection: self.clone(),
@@ -223,6 +228,7 @@ impl<Io> HttpConnection<Io> {
                 peer,
                 descriptor: OnceLock::new(),
                 count: AtomicUsize::new(0),
+                is_unadmitted: AtomicBool::new(false),
                 tls: Arc::default(),
                 ticket: Mutex::default(),
                 slot,
@@ -261,7 +267,8 @@ impl<Io> HttpConnection<Io> {
     ) -> Poll<io::Result<T>> {
         let has_lost_slot =
             self.eviction.is_terminated() || self.eviction.poll_unpin(context).is_ready();
-        if has_lost_slot || self.active_requests.is_evicted(context) {
+        let owes_refusal = self.active_requests.0.is_unadmitted.load(Ordering::Relaxed);
+        if has_lost_slot && !owes_refusal || self.active_requests.is_evicted(context) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         match attempt {
@@ -320,8 +327,10 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for HttpConnection<Io> {
     ) -> Poll<io::Result<usize>> {
         let attempt = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
         self.request_started_at = None;
+        let state = &self.active_requests.0;
+        state.is_unadmitted.store(false, Ordering::Relaxed);
         if attempt.is_ready() {
-            self.active_requests.0.slot.on_written();
+            state.slot.on_written();
         }
         self.apply_idle_timeout(context, attempt)
     }

@@ -4,7 +4,7 @@
 //! holds. So one caller gets half, a second one half of the rest, and something is left for a third.
 
 use super::error::{ApiError, ApiResult};
-use crate::keyed_limiter::KeyedLimiter;
+use hulse_broker::handle::KeyedLimiter;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

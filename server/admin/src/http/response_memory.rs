@@ -19,6 +19,9 @@ pub const MESSAGE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 const BYTES_PER_PARTITION: u64 = 8 * 1024;
 const REPORT_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
+/// What a list of topics reserves while it is built. Its length is not known before.
+const TOPIC_LIST_BYTES: u64 = 4 * 1024 * 1024;
+
 /// A response up to this size counts as part of its connection's buffer.
 const SMALL_RESPONSE_BYTES: u64 = 16 * 1024;
 
@@ -66,7 +69,7 @@ impl ResponseBudget {
             reports: FairShare::new(
                 reports,
                 REPORT_BYTES_MAX,
-                "the memory for reports over partitions (hulse.httpResponseMemoryMb)",
+                "the memory for reports over partitions and lists of topics (hulse.httpResponseMemoryMb)",
             ),
             unsent: FairShare::new(
                 unsent,
@@ -96,6 +99,11 @@ impl ResponseMemory {
         let bytes = BYTES_PER_PARTITION.saturating_mul(count as u64);
         self.reserve(&self.budget.reports, bytes.min(REPORT_BYTES_MAX))
             .await
+    }
+
+    /// Waits for the memory to list the topics of a namespace.
+    pub async fn reserve_for_topic_list(&self) -> ApiResult<()> {
+        self.reserve(&self.budget.reports, TOPIC_LIST_BYTES).await
     }
 
     async fn reserve(&self, resource: &Arc<FairShare>, bytes: u64) -> ApiResult<()> {

@@ -9,12 +9,17 @@ use std::sync::Arc;
 /// A connection's read buffer, which must hold a request's line and headers.
 pub const CONNECTION_BUFFER_BYTES: usize = 64 * 1024;
 
+/// One more scrape may be in progress for each so many bytes of the response memory.
+const RESPONSE_BYTES_PER_SCRAPE: u64 = 48 * 1024 * 1024;
+
 /// What the callers of the HTTP server share.
 pub struct Shares {
     /// The requests that are being read or handled.
     pub requests: Arc<FairShare>,
     /// The bytes of the responses that are being built or sent.
     pub response_memory: Arc<ResponseBudget>,
+    /// The scrapes that are being collected or sent.
+    pub scrapes: Arc<FairShare>,
 }
 
 impl Shares {
@@ -27,6 +32,11 @@ impl Shares {
                 "the concurrent HTTP requests (maxConcurrentHttpRequests)",
             ),
             response_memory: Arc::new(ResponseBudget::new(settings.response_bytes_max)),
+            scrapes: FairShare::new(
+                settings.response_bytes_max / RESPONSE_BYTES_PER_SCRAPE,
+                0,
+                "the concurrent scrapes (hulse.httpResponseMemoryMb)",
+            ),
         }
     }
 }

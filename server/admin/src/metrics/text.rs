@@ -2,6 +2,7 @@
 //! the compact samples. The content length is known in advance.
 
 use super::samples::{Column, ExtraLabel, LabelSets, MetricType, Value, write_label};
+use crate::http::fair_share::Grant;
 use axum::body::Bytes;
 use http_body::{Frame, SizeHint};
 use std::collections::{BTreeMap, btree_map};
@@ -9,7 +10,6 @@ use std::convert::Infallible;
 use std::fmt::{self, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use tokio::sync::OwnedSemaphorePermit;
 
 /// A chunk ends with the line that reaches this size.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -31,7 +31,7 @@ pub struct MetricsText {
     trailer: Option<String>,
     remaining_bytes: u64,
     /// Dropping this admits another scrape.
-    _permit: Option<OwnedSemaphorePermit>,
+    _grant: Option<Grant>,
 }
 
 /// A column that is being written.
@@ -56,14 +56,14 @@ impl MetricsText {
             current: None,
             remaining_bytes: length.0 + trailer.len() as u64,
             trailer: Some(trailer),
-            _permit: None,
+            _grant: None,
         }
     }
 
-    /// Holds `permit` until the body is sent or dropped.
-    pub fn with_permit(self, permit: OwnedSemaphorePermit) -> MetricsText {
+    /// Holds `grant` until the body is sent or dropped.
+    pub fn with_grant(self, grant: Grant) -> MetricsText {
         MetricsText {
-            _permit: Some(permit),
+            _grant: Some(grant),
             ..self
         }
     }

@@ -90,8 +90,10 @@ async fn delete(
 async fn topics(
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
+    memory: ResponseMemory,
     Query(query): Query<TopicsQuery>,
 ) -> ApiResult<Json<Vec<String>>> {
+    memory.reserve_for_topic_list().await?;
     let mode = query.mode.to_ascii_uppercase();
     let mut names = Vec::new();
     if mode == "NON_PERSISTENT" || mode == "ALL" {

@@ -67,8 +67,10 @@ async fn list(
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
     target: Target,
+    memory: ResponseMemory,
     Query(query): Query<ListQuery>,
 ) -> ApiResult<Json<Vec<String>>> {
+    memory.reserve_for_topic_list().await?;
     let persistent = target.domain() == Some(Domain::Persistent);
     let mut names = broker
         .read_metadata(|view| topics::list_partitioned(view, &namespace, persistent))

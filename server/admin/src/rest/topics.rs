@@ -28,8 +28,10 @@ async fn list(
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
     target: Target,
+    memory: ResponseMemory,
     Query(query): Query<ListQuery>,
 ) -> ApiResult<Json<Vec<String>>> {
+    memory.reserve_for_topic_list().await?;
     let with_system = query.include_system_topic.is_true();
     let mut names = match target.domain() {
         Some(Domain::NonPersistent) => {
@@ -54,7 +56,7 @@ async fn list(
 async fn create(
     broker: BrokerFacade,
     Topic(topic): Topic,
-    JsonBody(properties): JsonBody<Option<Properties>>,
+    PropertiesBody(properties): PropertiesBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
     refuse_coordinators(&topic)?;
     refuse_shadow(properties.as_ref())?;

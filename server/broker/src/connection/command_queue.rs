@@ -21,6 +21,8 @@ pub struct CommandQueue {
     credit: Option<CreditFuture>,
     /// By shard. They never change, or later commands could overtake earlier ones.
     shares: Vec<Arc<Share>>,
+    /// Of the first command's topic.
+    tenant: Option<String>,
 }
 
 /// Commands for one shard.
@@ -70,7 +72,9 @@ impl CommandQueue {
     /// Without authentication, the tenant of the first command stands in for the role.
     pub fn add(&mut self, broker: &BrokerContext, role: Option<&str>, command: ToTopic) {
         if self.shares.is_empty() {
-            let caller = role.unwrap_or(command.topic.namespace().tenant());
+            let tenant = command.topic.namespace().tenant();
+            self.tenant = Some(tenant.to_owned());
+            let caller = role.unwrap_or(tenant);
             let inboxes = broker.inboxes.iter();
             self.shares = inboxes.map(|inbox| inbox.shares().of(caller)).collect();
         }
@@ -92,6 +96,11 @@ impl CommandQueue {
         };
         batch.bytes += bytes;
         batch.commands.push(ShardInput::Command(command));
+    }
+
+    /// Whose shares a connection uses. Those with neither a role nor a topic have one name.
+    pub fn caller<'a>(&'a self, role: Option<&'a str>) -> &'a str {
+        role.or(self.tenant.as_deref()).unwrap_or_default()
     }
 
     /// Whether all commands have been submitted.

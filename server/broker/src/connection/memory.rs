@@ -24,7 +24,8 @@ impl Connection {
             .inbound
             .large_message(self.reservation.is_publish_buffer_full());
         if let Some(bytes) = message.filter(|_| may_read) {
-            self.reservation.request_permit(bytes);
+            let caller = self.commands.caller(self.session.role());
+            self.reservation.request_permit(caller, bytes);
         }
     }
 

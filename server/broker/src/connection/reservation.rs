@@ -53,9 +53,10 @@ impl MemoryReservation {
     }
 
     /// Requests a permit for a message of this size, of which only the prefix has been read.
-    pub fn request_permit(&mut self, bytes: u32) {
+    pub fn request_permit(&mut self, caller: &str, bytes: u32) {
         if self.permit.is_none() && self.pending_permit.is_none() {
-            self.pending_permit = Some(Box::pin(Arc::clone(&self.memory).acquire_inbound(bytes)));
+            let permit = Arc::clone(&self.memory).acquire_inbound(caller.to_owned(), bytes);
+            self.pending_permit = Some(Box::pin(permit));
         }
     }
 

@@ -56,12 +56,15 @@ async fn reload_waits_for_outbound_capacity() {
 #[tokio::test(start_paused = true)]
 async fn stalled_permit_holder_times_out_only_if_others_wait() {
     let memory = Arc::new(MemoryManager::default());
-    let all = Arc::clone(&memory).acquire_inbound(u32::MAX).await.unwrap();
+    let all = Arc::clone(&memory)
+        .acquire_inbound("a".to_owned(), u32::MAX)
+        .await
+        .unwrap();
     let stands_still = memory.wait_for_read_stall(Instant::now());
     tokio::pin!(stands_still);
     let longer = READ_STALL_MAX * 2;
     assert!(timeout(longer, stands_still.as_mut()).await.is_err());
-    let next = Arc::clone(&memory).acquire_inbound(1);
+    let next = Arc::clone(&memory).acquire_inbound("b".to_owned(), 1);
     tokio::pin!(next);
     assert!(timeout(SHORT, next.as_mut()).await.is_err());
     assert!(timeout(longer, stands_still).await.is_ok());
@@ -74,7 +77,7 @@ async fn stalled_permit_holder_times_out_only_if_others_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn publish_buffer_is_full_until_usage_drops_below_the_limit() {
-    let memory = MemoryManager::new(100);
+    let memory = MemoryManager::new(1, 100);
     memory.update_pending_publishes(0, 60);
     assert!(!memory.is_publish_buffer_full());
     memory.update_pending_publishes(0, 40);
@@ -83,7 +86,7 @@ async fn publish_buffer_is_full_until_usage_drops_below_the_limit() {
     assert!(timeout(SHORT, waits.as_mut()).await.is_err());
     memory.update_pending_publishes(40, 39);
     assert!(timeout(SHORT, waits).await.is_ok());
-    let unlimited = MemoryManager::new(0);
+    let unlimited = MemoryManager::new(1, 0);
     unlimited.update_pending_publishes(0, 1 << 40);
     assert!(!unlimited.is_publish_buffer_full());
 }

@@ -26,9 +26,10 @@ fn shards_for(cores: usize, memory: Option<u64>) -> u32 {
     by_memory.min((cores / 2).min(SHARDS_MAX) as u64).max(1) as u32
 }
 
-/// The threads for network I/O. There are at least two, so that a slow request stalls no other.
+/// The default of `hulse.socketThreads`. There are at least two, so that a slow request stalls no other.
 pub fn socket_threads() -> usize {
-    (cores() / 2).clamp(2, 2 * SHARDS_MAX)
+    static THREADS: OnceLock<usize> = OnceLock::new();
+    *THREADS.get_or_init(|| (cores() / 2).clamp(2, 2 * SHARDS_MAX))
 }
 
 #[cfg(test)]

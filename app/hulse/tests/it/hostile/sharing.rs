@@ -8,10 +8,12 @@ use crate::peer::Peer;
 use crate::support::Broker;
 use hulse_admin_compare::authorization::{SUPERUSER, settings, token};
 use hulse_admin_compare::http::{call, call_with_headers};
-use hulse_pulsar_wire::proto::CommandSend;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandPong, CommandSend};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 const GREEDY: &str = "/admin/v2/persistent/greedy/n";
@@ -225,5 +227,109 @@ fn the_headers_of_a_request_have_a_limit() {
         assert_eq!(get(broker, READY, &header(63 << 10)), 200);
         // This head has no end, so the broker can only refuse it for its size.
         assert_eq!(get(broker, READY, header(64 << 10).trim_end()), 431);
+    });
+}
+
+#[test]
+fn many_busy_connections_of_a_tenant_leave_a_neighbour_its_turn() {
+    const CONNECTIONS: usize = 200;
+    within(100 * MIB, &["hulse.socketThreads=9"], |broker| {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
+        let names =
+            tasks.flat_map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")));
+        assert!(names.filter(|name| name.trim() == "hulse-sockets").count() >= 9);
+
+        let mut neighbour = Peer::connected(broker);
+        let mut sockets = [(); CONNECTIONS].map(|()| {
+            let socket = TcpStream::connect(&broker.binary).unwrap();
+            let mut peer = Peer::of(socket.try_clone().unwrap());
+            peer.write(&crate::peer::connect());
+            assert!(peer.receive_text().starts_with("CONNECTED"));
+            socket.set_nonblocking(true).unwrap();
+            rustix::net::sockopt::set_socket_send_buffer_size(&socket, 64 * 1024).unwrap();
+            (socket, 0)
+        });
+        // Nothing answers a PONG, so no backpressure slows these down.
+        let pongs = crate::peer::frame(Cmd::Pong(CommandPong {})).repeat(10_000);
+        let sent = AtomicUsize::new(0);
+        let mut flood_once = || {
+            for (socket, offset) in &mut sockets {
+                let written = socket.write(&pongs[*offset..]).unwrap_or(0);
+                *offset = (*offset + written) % pongs.len();
+                sent.fetch_add(written, Relaxed);
+            }
+        };
+        flood_once();
+        let least = std::thread::scope(|scope| {
+            let pings = scope.spawn(|| {
+                let sent_during_ping = |_| {
+                    let before = sent.load(Relaxed);
+                    neighbour.expect("PING", "PONG");
+                    sent.load(Relaxed) - before
+                };
+                (0..10).map(sent_during_ping).min()
+            });
+            while !pings.is_finished() {
+                flood_once();
+            }
+            pings.join().unwrap()
+        });
+        assert!(least < Some(CONNECTIONS * 16 * 1024), "{least:?}");
+    });
+}
+
+#[test]
+fn a_request_that_loses_its_connection_while_it_waits_is_told_so() {
+    within(60 * MIB, &["maxHttpServerConnections=4"], |broker| {
+        // This one uses up the share while the broker waits for its body.
+        let mut admitted = begin(
+            broker,
+            GREEDY,
+            "Content-Length: 9\r\nExpect: 100-continue\r\n",
+        );
+        assert_eq!(status(&mut admitted), 100);
+        let waiting = [(); 3].map(|()| begin(broker, GREEDY, ""));
+        assert_eq!(get(broker, READY, ""), 200);
+        let (sender, responses) = std::sync::mpsc::channel();
+        for mut socket in waiting {
+            let sender = sender.clone();
+            std::thread::spawn(move || {
+                let mut response = String::new();
+                _ = socket.read_to_string(&mut response);
+                _ = sender.send(response);
+            });
+        }
+        let response = responses.recv().unwrap();
+        assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+        assert!(response.contains("maxHttpServerConnections"), "{response}");
+    });
+}
+
+#[test]
+fn unfinished_large_messages_leave_a_neighbour_room_for_its_own() {
+    within(100 * MIB, &[], |broker| {
+        create_greedy_tenant(broker);
+        let send = CommandSend {
+            producer_id: Some(1),
+            sequence_id: Some(0),
+            ..CommandSend::default()
+        };
+        let frame = crate::peer::message(send, &entry(&vec![7; 5_000_000]));
+        let mut unfinished = [(); 8].map(|()| Peer::connected(broker));
+        for peer in &mut unfinished {
+            let producer = r#"PRODUCER topic="greedy/n/t" producer_id=1 request_id=1"#;
+            peer.expect(producer, "PRODUCER_SUCCESS");
+            peer.write(&frame[..32 * 1024]);
+        }
+        publish(broker, "public/default/t", 5_000_000);
+        // Without a share, the neighbour's turn would have come only once these were closed for their stall.
+        std::thread::scope(|scope| {
+            for peer in &mut unfinished {
+                scope.spawn(|| {
+                    peer.write(&frame[32 * 1024..]);
+                    assert!(peer.receive_text().starts_with("SEND_RECEIPT"));
+                });
+            }
+        });
     });
 }

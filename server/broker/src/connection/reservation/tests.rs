@@ -11,7 +11,7 @@ const LONG: Duration = Duration::from_secs(60);
 
 async fn with_permit() -> MemoryReservation {
     let mut reservation = MemoryReservation::new(Arc::new(MemoryManager::default()));
-    reservation.request_permit(1_000_000);
+    reservation.request_permit("role", 1_000_000);
     reservation.wait_for_permit().await;
     reservation
 }
@@ -40,7 +40,7 @@ async fn waiting_for_the_broker_is_not_a_stall() {
 
 #[tokio::test(start_paused = true)]
 async fn full_publish_buffer_throttles_publishers_without_a_permit() {
-    let memory = Arc::new(MemoryManager::new(1_000_000));
+    let memory = Arc::new(MemoryManager::new(1_000_000, 1_000_000));
     let mut busy = MemoryReservation::new(Arc::clone(&memory));
     let mut quiet = MemoryReservation::new(memory);
     busy.set_pending_publishes(999_999);
@@ -50,7 +50,7 @@ async fn full_publish_buffer_throttles_publishers_without_a_permit() {
     assert!(!quiet.should_throttle(), "one message is always allowed");
     quiet.set_pending_publishes(1);
     assert!(quiet.should_throttle());
-    quiet.request_permit(1_000_000);
+    quiet.request_permit("role", 1_000_000);
     quiet.wait_for_permit().await;
     assert!(
         !quiet.should_throttle(),

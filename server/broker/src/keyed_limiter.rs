@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+/// The permits of all keys.
+#[derive(Debug)]
 pub struct KeyedLimiter {
     max: usize,
     semaphores: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
 impl KeyedLimiter {
+    /// Each key has `max` permits.
+    #[must_use]
     pub fn new(max: usize) -> KeyedLimiter {
         let semaphores = Mutex::default();
         KeyedLimiter { max, semaphores }
@@ -18,6 +22,12 @@ impl KeyedLimiter {
     /// Waits, in order of arrival, until fewer than `max` permits of this key are held.
     pub async fn acquire(&self, key: &str) -> Option<OwnedSemaphorePermit> {
         self.semaphore(key).acquire_owned().await.ok()
+    }
+
+    /// The same for `count` permits at once, or for all if there are fewer.
+    pub async fn acquire_many(&self, key: &str, count: u32) -> Option<OwnedSemaphorePermit> {
+        let count = count.min(u32::try_from(self.max).unwrap_or(u32::MAX));
+        self.semaphore(key).acquire_many_owned(count).await.ok()
     }
 
     /// How many hold or await a permit of this key.
