@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 /// The namespace of the model's topics.
 pub const NAMESPACE: &str = "sim/ns";
 /// The namespace of topics that get one message and are never used again.
-pub const IDLE_NAMESPACE: &str = "sim/idle";
+pub const IDLE_NAMESPACE: &str = "quiet/idle";
 
 const IDLE_TOPICS: usize = 6;
 
@@ -46,6 +46,9 @@ pub async fn set_up(world: &'static World) {
         outcome::fail("cannot set up", error);
     }
     if world.has(Switch::IdleTopics) {
+        // A small second tenant makes a filling disk keep its reserve from the first.
+        let tenant = json!({"allowedClusters": [world.sites[0].name()]});
+        call(world, 0, "PUT tenants/quiet", tenant).await;
         let created = call(
             world,
             0,
