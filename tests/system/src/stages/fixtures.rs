@@ -156,8 +156,8 @@ fn java(it: &Project<'_>) -> Result<()> {
     let output = check(maven.env("XDG_CACHE_HOME", it.root.join("cache")));
     forget();
     ensure!(
-        output?.contains("Tests run: 12, Failures: 0"),
-        "Maven has not run the twelve tests"
+        output?.contains("Tests run: 15, Failures: 0"),
+        "Maven has not run the fifteen tests"
     );
     Ok(())
 }
