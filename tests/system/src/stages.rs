@@ -7,6 +7,7 @@ mod client;
 mod cluster;
 mod console;
 mod containers;
+mod counts;
 mod deploy;
 mod dist;
 mod ecosystem;
@@ -65,6 +66,7 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
         "takeover",
         "cluster",
         "machines",
+        "counts",
         "churn",
     ]],
 ];
@@ -79,6 +81,7 @@ pub enum Stage {
     Cluster(cluster::Options),
     Console(console::Options),
     Containers(containers::Options),
+    Counts(counts::Options),
     Deploy,
     Dist(dist::Options),
     Ecosystem(ecosystem::Options),
@@ -140,6 +143,7 @@ fn run_stage(
         Stage::Cluster(options) => cluster::run(workspace, options, report)?,
         Stage::Console(options) => console::run(workspace, options, report),
         Stage::Containers(options) => containers::run(workspace, options, report)?,
+        Stage::Counts(options) => counts::run(workspace, options, report),
         Stage::Deploy => deploy::run(workspace, report)?,
         Stage::Dist(options) => dist::run(workspace, options, report)?,
         Stage::Ecosystem(options) => ecosystem::run(workspace, options, report),

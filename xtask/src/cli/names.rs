@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 36] = [
+pub const STAGES: [(&str, &str); 37] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -33,6 +33,7 @@ pub const STAGES: [(&str, &str); 36] = [
     ("takeover", "An Apache Pulsar cluster is taken over in place and handed back"),
     ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
     ("machines", "The manual's three machines, in network namespaces, survive the loss of each"),
+    ("counts", "A message takes no more instructions and allocations than recorded"),
     ("churn", "Two hours of short-lived tenants, topics and clients, in which nothing may grow"),
     ("dist", "A broker runs from the tarball and the Debian package"),
     ("containers", "The image and the compose file in Podman, and the chart on a Kubernetes API server"),
@@ -56,13 +57,14 @@ pub const DEFAULT_TIER: [(&str, &[&str]); 7] = [
 pub const DEFAULT_CLIENT: &str = "java";
 
 /// The stages that the short tier leaves out.
-pub const LONG_ONLY: [&str; 8] = [
+pub const LONG_ONLY: [&str; 9] = [
     "authorization",
     "ecosystem",
     "etcd",
     "upgrade",
     "containers",
     "platforms",
+    "counts",
     "churn",
     "mutants",
 ];
