@@ -123,7 +123,7 @@ impl<T: DeserializeOwned> FromRequestParts<Api> for Query<T> {
 
     async fn from_request_parts(parts: &mut Parts, _: &Api) -> ApiResult<Self> {
         let object = query_pairs(parts)?.into_iter().rev().collect();
-        json::convert(object, "query").map(Query)
+        json::convert_query(object).map(Query)
     }
 }
 

@@ -73,8 +73,34 @@ struct WithProperties<'a> {
 
 /// Converts JSON to a typed value. `subject` names it in the error.
 pub fn convert<T: DeserializeOwned>(value: Value, subject: &str) -> ApiResult<T> {
-    T::deserialize(Coercing(value))
-        .map_err(|error| ApiError::new(400, format!("invalid {subject}: {error}")))
+    deserialize(
+        Coercing {
+            value,
+            is_query: false,
+        },
+        subject,
+    )
+}
+
+/// The same for query parameters. They are all texts, so there `5.0` is an integer although it is a string.
+pub fn convert_query<T: DeserializeOwned>(value: Value) -> ApiResult<T> {
+    deserialize(
+        Coercing {
+            value,
+            is_query: true,
+        },
+        "query",
+    )
+}
+
+fn deserialize<T: DeserializeOwned>(input: Coercing, subject: &str) -> ApiResult<T> {
+    T::deserialize(input).map_err(|error| ApiError::new(400, format!("invalid {subject}: {error}")))
+}
+
+/// The integer in a query parameter, or else the parameter as it is.
+pub fn query_integer(value: Value) -> Value {
+    let integer = value.as_str().and_then(|text| whole::<i64>(text.trim()));
+    integer.map_or(value, Value::from)
 }
 
 /// Reads an integer from a string or by truncating a fraction. Other values are unchanged.
@@ -82,7 +108,7 @@ pub fn convert<T: DeserializeOwned>(value: Value, subject: &str) -> ApiResult<T>
 /// Unlike Jackson, does not take `""` or `0.5` for 0, which as a limit deletes everything.
 pub fn coerce_integer(value: Value) -> Value {
     let coerced = match &value {
-        Value::String(text) => whole::<i64>(text.trim()),
+        Value::String(text) => text.trim().parse::<i64>().ok(),
         Value::Number(number) if number.is_f64() => {
             let fits = |exact: &f64| *exact == 0.0 || (1.0..i64::MAX as f64).contains(&exact.abs());
             number.as_f64().filter(fits).map(|exact| exact as i64)
@@ -101,19 +127,34 @@ pub fn coerce_bool(value: Value) -> Value {
     }
 }
 
-struct Coercing(Value);
+struct Coercing {
+    value: Value,
+    is_query: bool,
+}
+
+impl Coercing {
+    fn integer(self) -> Value {
+        if self.is_query {
+            query_integer(self.value)
+        } else {
+            coerce_integer(self.value)
+        }
+    }
+}
 
 impl<'de> Deserializer<'de> for Coercing {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
+        let is_query = self.is_query;
+        let nested = |value| Coercing { value, is_query };
+        match self.value {
             Value::Array(items) => {
-                visitor.visit_seq(SeqDeserializer::new(items.into_iter().map(Coercing)))
+                visitor.visit_seq(SeqDeserializer::new(items.into_iter().map(nested)))
             }
             Value::Object(fields) => {
                 let fields = fields.into_iter();
-                let fields = fields.map(|(name, value)| (name, Coercing(value)));
+                let fields = fields.map(|(name, value)| (name, nested(value)));
                 visitor.visit_map(MapDeserializer::new(fields))
             }
             scalar => scalar.deserialize_any(visitor),
@@ -121,32 +162,32 @@ impl<'de> Deserializer<'de> for Coercing {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
+        match self.value {
             Value::Null => visitor.visit_none(),
             _ => visitor.visit_some(self),
         }
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        coerce_bool(self.0).deserialize_bool(visitor)
+        coerce_bool(self.value).deserialize_bool(visitor)
     }
 
     /// Request types use only these three types for integers.
     fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        coerce_integer(self.0).deserialize_i64(visitor)
+        self.integer().deserialize_i64(visitor)
     }
 
     fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        coerce_integer(self.0).deserialize_u32(visitor)
+        self.integer().deserialize_u32(visitor)
     }
 
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        coerce_integer(self.0).deserialize_u64(visitor)
+        self.integer().deserialize_u64(visitor)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
-            Value::Number(_) | Value::Bool(_) => visitor.visit_string(self.0.to_string()),
+        match self.value {
+            Value::Number(_) | Value::Bool(_) => visitor.visit_string(self.value.to_string()),
             _ => self.deserialize_any(visitor),
         }
     }
@@ -158,7 +199,7 @@ impl<'de> Deserializer<'de> for Coercing {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        match self.0 {
+        match self.value {
             Value::Object(_) => self.deserialize_any(visitor),
             other => other.deserialize_map(visitor),
         }

@@ -125,7 +125,7 @@ async fn set(
             let text = format!("{name} is required as a query parameter: ?{name}={unit}");
             return Err(ApiError::new(400, text));
         }
-        Ok(json!(value))
+        Ok(json::query_integer(json!(value)))
     };
     let mut value = match policy.field {
         _ if method == DELETE => Value::Null,

@@ -290,7 +290,7 @@ fn a_request_that_loses_its_connection_while_it_waits_is_told_so() {
         assert_eq!(status(&mut admitted), 100);
         let waiting = [(); 3].map(|()| begin(broker, GREEDY, ""));
         assert_eq!(get(broker, READY, ""), 200);
-        let (sender, responses) = std::sync::mpsc::channel();
+        let (sender, responses) = std::sync::mpsc::sync_channel(waiting.len());
         for mut socket in waiting {
             let sender = sender.clone();
             std::thread::spawn(move || {

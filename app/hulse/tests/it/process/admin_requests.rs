@@ -371,7 +371,7 @@ fn message_headers_have_pulsars_exact_spelling() {
 #[test]
 fn values_without_a_clear_meaning_are_not_coerced() {
     let (_folder, broker) = start(&[]);
-    for body in [r#""3.5""#, r#""three""#, "true", "[3]", r#""""#, "0.5"] {
+    for body in [r#""3.0""#, r#""three""#, "true", "[3]", r#""""#, "0.5"] {
         expect(&broker, 400, "PUT", &format!("{TOPIC}/partitions"), body);
         expect(
             &broker,
