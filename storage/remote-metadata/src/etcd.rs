@@ -127,9 +127,15 @@ impl Connection {
             ..RangeRequest::default()
         };
         let mut response = self.read(path, request).await?;
-        let revision = response.header.map_or(i64::MAX, |header| header.revision);
+        let found = response.kvs.pop();
+        // The header's revision also counts other keys' changes, so it would make the event of the
+        // value that was read look overtaken. Only an absent key has no revision of its own.
+        let revision = match &found {
+            Some(kv) => kv.mod_revision,
+            None => response.header.map_or(i64::MAX, |header| header.revision),
+        };
         self.revisions.advance(path, revision);
-        Ok(response.kvs.pop().map(|kv| (kv.value.clone(), stat(&kv))))
+        Ok(found.map(|kv| (kv.value.clone(), stat(&kv))))
     }
 
     /// All pages are read at the revision of the first.

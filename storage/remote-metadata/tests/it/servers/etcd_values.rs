@@ -63,6 +63,8 @@ fn a_change_that_a_read_has_overtaken_comes_without_its_value() {
     // The events exceed the stream's window, so most of them wait in the server.
     proxy.black_hole();
     writer.execute_all(vec![put("/a", vec![0; 500_000]); 40]);
+    // A later change of another key does not make the last event outdated.
+    writer.change(put("/other", "")).unwrap();
     let (sender, after_read) = channel();
     client.0.submit(
         vec![get("/a")],
