@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// How long an admin call waits for the other clusters. The work then goes on in the background.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 impl BrokerFacade {
     /// Call when a namespace's clusters have changed.

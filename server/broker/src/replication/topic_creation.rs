@@ -14,6 +14,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// After this time the next host is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The pauses before a request that was answered with 503 is repeated. The remote changes a topic for one
+/// caller at a time, and an admin call and the replicators of all partitions can ask for the same change.
+const BUSY_PAUSES_MS: [u64; 8] = [20, 40, 80, 160, 320, 640, 1280, 2560];
+
 /// Creates the topic, or gives its partitioned topic the local number of partitions. Returns false
 /// if that is left to the producer.
 pub(crate) async fn create(
@@ -70,7 +74,9 @@ async fn send(
         .connect_timeout(CONNECT_TIMEOUT)
         .build()?;
     let headers = endpoint.credentials.http_headers().await?;
-    for _ in 0..=hulse_util::http::REDIRECTS_MAX {
+    let mut busy_pauses = BUSY_PAUSES_MS.into_iter().map(Duration::from_millis);
+    let mut redirects = 0;
+    while redirects <= hulse_util::http::REDIRECTS_MAX {
         let mut request = client.request(method.clone(), url.clone());
         for (name, value) in &headers {
             request = request.header(*name, value);
@@ -82,6 +88,12 @@ async fn send(
         if status.is_success() || status == StatusCode::CONFLICT {
             return Ok(());
         }
+        if status == StatusCode::SERVICE_UNAVAILABLE
+            && let Some(pause) = busy_pauses.next()
+        {
+            tokio::time::sleep(pause).await;
+            continue;
+        }
         let Some(next) = hulse_util::http::redirect_of(&response)? else {
             let body = response.chunk().await?.unwrap_or_default();
             let body: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -89,6 +101,7 @@ async fn send(
             return Err(format!("HTTP {status} {reason}").trim_end().into());
         };
         url = next;
+        redirects += 1;
     }
     Err("it redirects too often".into())
 }

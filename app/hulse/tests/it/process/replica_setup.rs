@@ -37,6 +37,21 @@ fn partitions_exist_on_the_remote_once_the_admin_call_returns() {
     }
 }
 
+/// The replicators that each call starts ask the remote for the same change as the call itself.
+#[test]
+fn an_expansion_reaches_a_remote_that_is_busy_with_the_topic() {
+    let folder = tempfile::tempdir().unwrap();
+    let [a, b] = ["a", "b"].map(|name| region(&folder, name, &[]));
+    replicate(&a, "b", record(&b));
+    let partitions = format!("{TOPICS}/t/partitions");
+    admin(&a, "PUT", &partitions, 1);
+    for count in 2..=30 {
+        admin(&a, "POST", &partitions, count);
+        let remote = get(&b, &format!("/admin/v2/{partitions}"));
+        assert_eq!(remote["partitions"], count);
+    }
+}
+
 #[test]
 fn schema_versions_arrive_in_their_order_also_without_messages() {
     let folder = tempfile::tempdir().unwrap();
