@@ -67,7 +67,16 @@ const MMAP_THRESHOLD_BYTES: i32 = 1024 * 1024;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const TRIM_THRESHOLD_BYTES: i32 = 2 * MMAP_THRESHOLD_BYTES;
 
-/// Fixes the malloc thresholds to keep large allocations off the heap. Call once, early.
+/// One arena for each core, and at least two. By default nearly every thread gets its own. Each keeps up to
+/// [`TRIM_THRESHOLD_BYTES`] free at its top, which `malloc_trim` does not return, and those tops grow for hours.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn arenas_max() -> i32 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    i32::try_from(cores.max(2)).unwrap_or(i32::MAX)
+}
+
+/// Fixes the malloc thresholds to keep large allocations off the heap, and limits the arenas unless
+/// `MALLOC_ARENA_MAX` does. Call once, early.
 pub fn configure_malloc() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: `mallopt` takes two integers and may be called at any time; on failure nothing
@@ -76,6 +85,9 @@ pub fn configure_malloc() {
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
         libc::mallopt(libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES);
+        if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+            libc::mallopt(libc::M_ARENA_MAX, arenas_max());
+        }
     }
 }
 
