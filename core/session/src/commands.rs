@@ -34,19 +34,13 @@ use crate::authentication;
 use crate::authorization::{Action, Resource};
 use crate::handles::Consumer;
 use crate::session::{Context, Session};
-use bytes::Bytes;
 use hulse_events::{BrokerError, ErrorCode};
 use hulse_model::{NameError, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use scalable_topics::WatchId;
 
-/// Routes a command to its handler.
-pub(crate) fn dispatch(
-    session: &mut Session,
-    ctx: &mut Context<'_>,
-    command: Cmd,
-    entry: Option<Bytes>,
-) {
+/// Routes a command other than SEND and ACK to its handler.
+pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, command: Cmd) {
     match command {
         Cmd::Connect(command) => connect::handle(session, ctx, command),
         Cmd::AuthResponse(command) => authentication::handle_response(session, ctx, command),
@@ -55,13 +49,11 @@ pub(crate) fn dispatch(
         Cmd::PartitionMetadata(command) => partitioned_metadata::handle(session, ctx, command),
         Cmd::LookupTopic(command) => lookup::handle(session, ctx, command),
         Cmd::Producer(command) => producer::handle(session, ctx, command),
-        Cmd::Send(command) => send::handle(session, ctx, command, entry.unwrap_or_default()),
         Cmd::CloseProducer(command) => close_producer::handle(session, ctx, command),
         Cmd::GetSchema(command) => schema::handle_get(session, ctx, command),
         Cmd::GetOrCreateSchema(command) => schema::handle_get_or_create(session, ctx, command),
         Cmd::Subscribe(command) => subscribe::handle(session, ctx, command),
         Cmd::Flow(command) => flow::handle(session, ctx, &command),
-        Cmd::Ack(command) => ack::handle(session, ctx, command),
         Cmd::RedeliverUnacknowledgedMessages(command) => redeliver::handle(session, ctx, &command),
         Cmd::CloseConsumer(command) => close_consumer::handle(session, ctx, command),
         Cmd::Unsubscribe(command) => unsubscribe::handle(session, ctx, &command),

@@ -3,7 +3,7 @@
 
 use crate::interface::{OutFrame, WriteToken};
 use hulse_events::{BrokerError, ErrorCode};
-use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::broker_command::BrokerCommand;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     command_lookup_topic_response, command_partitioned_topic_metadata_response, *,
@@ -20,8 +20,8 @@ pub fn handshake_error(code: ErrorCode, message: &str) -> OutFrame {
         error: Some(code as i32),
         message: Some(message.to_owned()),
     };
-    let command = BaseCommand::new(Cmd::Error(error));
-    let bytes = command.encoded_len() as u64;
+    let command = BrokerCommand::from(Cmd::Error(error));
+    let bytes = command.approximate_len() as u64;
     OutFrame {
         command,
         payload: None,

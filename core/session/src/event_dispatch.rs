@@ -85,16 +85,14 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             sequence_id,
             highest_sequence_id,
             position,
-        } => {
-            let receipt = send::receipt(
-                session,
-                producer_id,
-                sequence_id,
-                highest_sequence_id,
-                position,
-            );
-            send::on_completed(session, ctx, producer_id, receipt);
-        }
+        } => send::on_stored(
+            session,
+            ctx,
+            producer_id,
+            sequence_id,
+            highest_sequence_id,
+            position,
+        ),
         SessionEvent::NotStored {
             producer_id,
             sequence_id,

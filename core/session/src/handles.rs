@@ -4,7 +4,7 @@ use crate::delivered_entry::ChunkedDeliveryId;
 use crate::pending::OpId;
 use hulse_collections::SmallQueue;
 use hulse_model::{ConsumerId, Domain, Instant, ProducerId, TopicName};
-use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::broker_command::BrokerCommand;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The most closes that a connection keeps for repeating. Beyond that, it forgets the lowest ids.
@@ -46,7 +46,7 @@ pub(crate) enum PendingSend {
     /// Forwarded to the topic.
     InFlight { bytes: u64, is_chunk: bool },
     /// Rejected or dropped by the session. The response waits for all earlier ones.
-    LocalResponse { response: Box<Cmd> },
+    LocalResponse { response: Box<BrokerCommand> },
 }
 
 #[derive(Debug)]
@@ -129,6 +129,18 @@ impl Producers {
             }
         }
         discarded
+    }
+
+    /// Completes the oldest in-flight SEND of an open producer, and returns the producer and the size. A local
+    /// response is never at the front of the queue.
+    pub fn complete_oldest(&mut self, id: ProducerId) -> Option<(&mut Producer, u64)> {
+        let producer = self.open.get_mut(&id)?;
+        let Some(&PendingSend::InFlight { bytes, .. }) = producer.sends.front() else {
+            return None;
+        };
+        producer.sends.pop_front();
+        self.non_persistent_sends -= usize::from(producer.topic.domain() == Domain::NonPersistent);
+        Some((producer, bytes))
     }
 
     /// Completes the oldest in-flight SEND of a removed producer and returns its size.

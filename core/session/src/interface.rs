@@ -5,21 +5,18 @@ use crate::delivered_entry::ChunkedDeliveryId;
 use bytes::Bytes;
 use hulse_events::{OwnerRequest, SessionEvent, ToTopic, TopicListRequest};
 use hulse_model::{ConsumerId, Instant, Position, RequestId, TopicName};
-use hulse_pulsar_wire::frame::{Frame, FrameError};
-use hulse_pulsar_wire::proto::BaseCommand;
+use hulse_pulsar_wire::broker_command::BrokerCommand;
+use hulse_pulsar_wire::client_frame::ClientFrame;
+use hulse_pulsar_wire::frame::FrameError;
 use smallvec::SmallVec;
 use std::time::Duration;
 use thiserror::Error;
 
 /// An input to a session.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a box per frame costs more than moving one does"
-)]
 pub enum SessionInput {
     /// The peer sent a frame.
-    Frame(Frame),
+    Frame(ClientFrame),
     /// The peer sent an invalid frame.
     InvalidFrame(FrameError),
     /// The result of `Authenticate`. An error is the reason, for the log.
@@ -47,10 +44,6 @@ pub enum SessionInput {
 
 /// An action that the session's caller must perform.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a box per frame costs more than moving one does"
-)]
 pub enum SessionEffect {
     /// Write a frame. Frames are written in the order of these effects.
     SendFrame(OutFrame),
@@ -110,8 +103,8 @@ pub enum SessionEffect {
 /// A frame to write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutFrame {
-    /// The command, which passes `BaseCommand::validate`.
-    pub command: BaseCommand,
+    /// The command.
+    pub command: BrokerCommand,
     /// The entry that follows the command; present exactly for MESSAGE.
     pub payload: Option<Bytes>,
     /// Return this through `FramesWritten` once the frame is written.
@@ -161,6 +154,7 @@ impl WrittenFrames {
     }
 
     /// Adds a frame's token. Each token must be added only once.
+    #[inline]
     pub fn add(&mut self, token: WriteToken) {
         let Some((consumer, incarnation)) = token.delivered_to else {
             self.response_bytes += token.bytes;

@@ -33,6 +33,10 @@ impl Probes {
         });
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
     pub fn take_all(&mut self) -> Vec<Probe> {
         std::mem::take(&mut self.open)
     }

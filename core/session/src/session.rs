@@ -20,10 +20,10 @@ use crate::settings::SessionSettings;
 use crate::shutdown;
 use hulse_events::{BrokerError, ToTopic, TopicCommand};
 use hulse_model::{Domain, Instant, NamespaceName, Now, Position, SessionId, TopicName};
-use hulse_pulsar_wire::Message;
-use hulse_pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::broker_command::BrokerCommand;
+use hulse_pulsar_wire::client_frame::ClientFrame;
 use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
-use hulse_pulsar_wire::proto::{BaseCommand, CommandError, CommandPing, CommandSuccess};
+use hulse_pulsar_wire::proto::{CommandError, CommandPing, CommandSuccess};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -199,27 +199,23 @@ impl Session {
         (self.producers.len(), self.consumers.len())
     }
 
-    fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame) {
+    fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: ClientFrame) {
         self.keepalive.record_activity();
         self.confirm_liveness(ctx);
-        let Some(command) = frame.command.cmd else {
-            // Decoded frames always have a body, but frames built in code may not.
-            return self.close(ctx, CloseReason::NotConnected("a command without body"));
-        };
-        let is_connect = matches!(command, Cmd::Connect(_));
-        match (self.phase, is_connect) {
+        let kind = frame.command_type();
+        match (self.phase, kind) {
             // As in Pulsar, PING is allowed before CONNECT, for health checks.
-            (Phase::AwaitingConnect, false) if matches!(command, Cmd::Ping(_) | Cmd::Pong(_)) => {
-                commands::dispatch(self, ctx, command, None);
+            (Phase::AwaitingConnect, Type::Connect | Type::Ping | Type::Pong) => {}
+            (Phase::AwaitingConnect, _) => {
+                return self.close(ctx, CloseReason::NotConnected(name_of(kind)));
             }
-            (Phase::AwaitingConnect, false) => {
-                let name = command.command_type().as_str_name();
-                self.close(ctx, CloseReason::NotConnected(name));
-            }
-            (Phase::Connected | Phase::ShuttingDown, true) => {
-                self.close(ctx, CloseReason::SecondConnect)
-            }
-            _ => commands::dispatch(self, ctx, command, frame.payload),
+            (_, Type::Connect) => return self.close(ctx, CloseReason::SecondConnect),
+            _ => {}
+        }
+        match frame {
+            ClientFrame::Send(command, entry) => commands::send::handle(self, ctx, &command, entry),
+            ClientFrame::Ack(command) => commands::ack::handle(self, ctx, command),
+            ClientFrame::Other(command) => commands::dispatch(self, ctx, *command),
         }
     }
 
@@ -255,7 +251,11 @@ impl Session {
         self.producers.expire_recently_closed(now);
     }
 
+    #[inline]
     fn confirm_liveness(&mut self, ctx: &mut Context<'_>) {
+        if self.probes.is_empty() {
+            return;
+        }
         for probe in self.probes.take_all() {
             self.send_to_topic(
                 ctx,
@@ -335,8 +335,13 @@ impl Session {
 
     /// Sends a command that carries no entry.
     pub(crate) fn send(&mut self, ctx: &mut Context<'_>, command: Cmd) {
-        let command = BaseCommand::new(command);
-        let bytes = command.encoded_len() as u64 + RESPONSE_OVERHEAD_BYTES;
+        self.send_command(ctx, command.into());
+    }
+
+    /// Like [`Self::send`], for a command in any form.
+    #[inline]
+    pub(crate) fn send_command(&mut self, ctx: &mut Context<'_>, command: BrokerCommand) {
+        let bytes = command.approximate_len() as u64 + RESPONSE_OVERHEAD_BYTES;
         self.backpressure.response_bytes.increase(bytes);
         let token = WriteToken::for_response(bytes);
         ctx.effects.push(SessionEffect::SendFrame(OutFrame {

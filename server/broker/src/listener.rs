@@ -268,7 +268,7 @@ fn register(broker: &BrokerContext, peer: SocketAddr) -> Result<(SessionId, Mail
 async fn reject_connection(mut stream: Stream, reason: String) {
     let frame = hulse_session::handshake_error(ErrorCode::NotAllowedError, &reason);
     let mut bytes = BytesMut::new();
-    hulse_pulsar_wire::frame::encode_command(&frame.command, &mut bytes);
+    frame.command.encode_header(0, &mut bytes);
     if stream.write_all(&bytes).await.is_ok() {
         linger(stream).await;
     }

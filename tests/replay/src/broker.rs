@@ -2,9 +2,9 @@
 
 use crate::meter::{Meter, RequestSteps, Step};
 use crate::stores::Stores;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use hulse_model::{Instant, Now, SessionId, ShardId, WallTime};
-use hulse_pulsar_wire::frame::{Frame, decode_frame, encode_command, encode_payload_header};
+use hulse_pulsar_wire::client_frame::{ClientFrame, decode_client_frame};
 use hulse_session::{
     AllowAll, OutFrame, Session, SessionEffect, SessionInput, SessionSettings, WrittenFrames,
 };
@@ -22,7 +22,7 @@ const INPUTS_PER_STEP: usize = 64;
 struct Connection {
     session: Session,
     inbound: BytesMut,
-    requests: Vec<Frame>,
+    requests: Vec<ClientFrame>,
     effects: Vec<SessionEffect>,
     responses: Vec<OutFrame>,
     outbound: BytesMut,
@@ -41,7 +41,7 @@ pub struct Broker {
 impl Connection {
     fn decode(&mut self) {
         while let Some(frame) =
-            decode_frame(&mut self.inbound, FRAME_BYTES_MAX).expect("a valid frame")
+            decode_client_frame(&mut self.inbound, FRAME_BYTES_MAX).expect("a valid frame")
         {
             self.requests.push(frame);
         }
@@ -70,10 +70,8 @@ impl Connection {
     /// Only the headers are encoded. The broker gives the kernel most entries without a copy.
     fn encode(&mut self, headers: &mut BytesMut, ends: &mut Vec<usize>) {
         for frame in &self.responses {
-            match &frame.payload {
-                Some(entry) => encode_payload_header(&frame.command, entry.len(), headers),
-                None => encode_command(&frame.command, headers),
-            }
+            let payload_length = frame.payload.as_ref().map_or(0, Bytes::len);
+            frame.command.encode_header(payload_length, headers);
             ends.push(headers.len());
         }
     }

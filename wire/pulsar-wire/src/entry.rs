@@ -69,6 +69,7 @@ pub struct ChecksumMismatch {
 
 impl<'a> EntryHeaders<'a> {
     /// Finds an entry's parts. Lengths are checked, the checksum is not (see [`EntryHeaders::verify_checksum`]).
+    #[inline]
     pub fn parse(entry: &'a [u8]) -> Result<EntryHeaders<'a>, EntryError> {
         let truncated = |part| EntryError::Truncated {
             part,
@@ -237,11 +238,13 @@ fn put_length_prefixed(bytes: &[u8], out: &mut BytesMut) {
 ///
 /// An entry without a magic starts with the metadata length, which would have to exceed 234 MB to
 /// be mistaken for one.
+#[inline]
 fn after_magic(bytes: &[u8], magic: u16) -> Option<&[u8]> {
     bytes.strip_prefix(&magic.to_be_bytes())
 }
 
 /// Splits `length:u32 | that many bytes | rest` into the two.
+#[inline]
 pub(crate) fn length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)

@@ -125,17 +125,12 @@ pub fn decode_frame(
     buffer: &mut BytesMut,
     max_frame_size: u32,
 ) -> Result<Option<Frame>, FrameError> {
-    let Some(lengths) = Lengths::read(buffer, max_frame_size)? else {
+    let Some(layout) = FrameLayout::read(buffer, max_frame_size)? else {
         return Ok(None);
     };
-    let Some(command_length) = lengths.command_length else {
-        return Ok(None);
-    };
-    if buffer.len() < LENGTH_SIZE + lengths.total as usize {
-        return Ok(None);
-    }
+    let command_length = layout.command_length;
     let mut frame = buffer
-        .split_to(LENGTH_SIZE + lengths.total as usize)
+        .split_to(LENGTH_SIZE + layout.total as usize)
         .freeze();
     frame.advance(2 * LENGTH_SIZE);
     let command_bytes = frame.split_to(command_length as usize);
@@ -183,14 +178,16 @@ fn carries_payload(body: &Cmd) -> bool {
     matches!(body, Cmd::Send(_) | Cmd::Message(_))
 }
 
-/// The two length fields, checked as far as they have arrived.
-struct Lengths {
+/// The two length fields of a frame that has arrived whole.
+pub(crate) struct FrameLayout {
     total: u32,
-    command_length: Option<u32>,
+    command_length: u32,
 }
 
-impl Lengths {
-    fn read(buffer: &[u8], limit: u32) -> Result<Option<Lengths>, FrameError> {
+impl FrameLayout {
+    /// Checks the lengths as far as they have arrived. Returns `None` while the frame is incomplete.
+    #[inline]
+    pub fn read(buffer: &[u8], limit: u32) -> Result<Option<FrameLayout>, FrameError> {
         let Some(total) = read_u32(buffer, 0) else {
             return Ok(None);
         };
@@ -200,19 +197,34 @@ impl Lengths {
         let Some(available) = total.checked_sub(LENGTH_SIZE as u32) else {
             return Err(FrameError::TooShort { total });
         };
-        let command_length = read_u32(buffer, LENGTH_SIZE);
-        match command_length {
-            Some(command_length) if command_length > available => {
-                Err(FrameError::CommandBeyondFrame {
-                    command_length,
-                    total,
-                })
-            }
-            _ => Ok(Some(Lengths {
-                total,
+        let Some(command_length) = read_u32(buffer, LENGTH_SIZE) else {
+            return Ok(None);
+        };
+        if command_length > available {
+            return Err(FrameError::CommandBeyondFrame {
                 command_length,
-            })),
+                total,
+            });
         }
+        let is_complete = buffer.len() >= LENGTH_SIZE + total as usize;
+        Ok(is_complete.then_some(FrameLayout {
+            total,
+            command_length,
+        }))
+    }
+
+    /// The encoded command, in the buffer that the layout was read from.
+    pub fn command<'a>(&self, buffer: &'a [u8]) -> &'a [u8] {
+        let range = 2 * LENGTH_SIZE..self.payload_start();
+        buffer.get(range).unwrap_or_default()
+    }
+
+    pub fn payload_start(&self) -> usize {
+        2 * LENGTH_SIZE + self.command_length as usize
+    }
+
+    pub fn payload_length(&self) -> usize {
+        LENGTH_SIZE + self.total as usize - self.payload_start()
     }
 }
 

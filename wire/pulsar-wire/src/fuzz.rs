@@ -3,13 +3,31 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::client_frame::{ClientFrame, decode_client_frame};
 use crate::proto::MessageMetadata;
 use crate::{batch, entry, frame, lenient, peek};
 
 const LIMIT: u32 = 1 << 20;
 
+/// Checks that the broker's decoder agrees with the general one, also about errors.
+pub fn check_client_frames(data: &[u8]) {
+    let (mut for_broker, mut for_general) = (BytesMut::from(data), BytesMut::from(data));
+    loop {
+        let found = decode_client_frame(&mut for_broker, LIMIT);
+        let general = frame::decode_frame(&mut for_general, LIMIT);
+        let expected = general.map(|frame| frame.map(ClientFrame::from));
+        // Floating-point fields may be NaN, so compare the debug output.
+        assert_eq!(format!("{found:?}"), format!("{expected:?}"));
+        assert_eq!(for_broker, for_general);
+        if !matches!(found, Ok(Some(_))) {
+            return;
+        }
+    }
+}
+
 /// Checks that decoded frames round-trip.
 pub fn fuzz_frame(data: &[u8]) {
+    check_client_frames(data);
     let mut buffer = BytesMut::from(data);
     while let Ok(Some(decoded)) = frame::decode_frame(&mut buffer, LIMIT) {
         let mut again = BytesMut::new();

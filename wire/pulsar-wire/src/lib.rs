@@ -12,6 +12,8 @@
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
 )]
 
+pub mod broker_command;
+pub mod client_frame;
 pub mod frame;
 
 pub mod proto;

@@ -79,6 +79,7 @@ pub enum PeekError {
 
 impl MetadataPeek<'_> {
     /// The number of messages in the entry. Zero and negative counts are treated as one.
+    #[inline]
     pub fn message_count(&self) -> u32 {
         self.num_messages_in_batch
             .and_then(|count| u32::try_from(count).ok())
@@ -104,8 +105,16 @@ impl MetadataPeek<'_> {
 }
 
 /// Reads the encoded MessageMetadata of an entry.
+#[inline]
 pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
     let mut peek = MetadataPeek::default();
+    read_fields(metadata, &mut peek)?;
+    Ok(peek)
+}
+
+// Once inlined, the compiler keeps every field in a variable, and moves them all for each one that it reads.
+#[inline(never)]
+fn read_fields<'a>(metadata: &'a [u8], peek: &mut MetadataPeek<'a>) -> Result<(), PeekError> {
     let (mut producer_name, mut sequence_id, mut publish_time_ms) = (None, None, None);
     // Missing nested fields are reported last, so that encoding errors take precedence.
     let mut missing_inside = None;
@@ -159,7 +168,7 @@ pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
     peek.publish_time_ms = publish_time_ms.ok_or(missing("publish_time"))?;
     match missing_inside {
         Some(missing) => Err(missing.into()),
-        None => Ok(peek),
+        None => Ok(()),
     }
 }
 

@@ -3,6 +3,7 @@
 //! It accepts the same input as prost, except that group wire types (3 and 4) are rejected even in
 //! unknown fields. Groups are deprecated and Pulsar has never used them.
 
+use std::num::NonZeroUsize;
 use thiserror::Error;
 
 /// A protobuf encoding error.
@@ -160,32 +161,41 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
+/// The key of a varint field whose number is below 16.
+pub(crate) const fn varint_key(field: u8) -> u8 {
+    field << 3
+}
+
+/// The key of a length-delimited field whose number is below 16.
+pub(crate) const fn delimited_key(field: u8) -> u8 {
+    (field << 3) | 2
+}
+
 /// Nearly all keys and lengths have one byte.
 #[inline(always)]
-fn take_varint(bytes: &mut &[u8]) -> Result<u64, Malformed> {
+pub(crate) fn take_varint(bytes: &mut &[u8]) -> Result<u64, Malformed> {
     if let Some((&byte, rest)) = bytes.split_first()
         && byte < 0x80
     {
         *bytes = rest;
         return Ok(byte.into());
     }
-    take_long_varint(bytes)
+    let (value, length) = long_varint(bytes).ok_or(Malformed::Varint)?;
+    *bytes = bytes.get(length.get()..).unwrap_or_default();
+    Ok(value)
 }
 
-fn take_long_varint(bytes: &mut &[u8]) -> Result<u64, Malformed> {
+/// The value and the length of the varint that the bytes start with. The result fits into registers.
+fn long_varint(bytes: &[u8]) -> Option<(u64, NonZeroUsize)> {
     let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let (byte, rest) = bytes.split_first().ok_or(Malformed::Varint)?;
-        *bytes = rest;
-        value |= u64::from(byte & 0x7f) << shift;
-        if *byte < 0x80 {
+    for index in 0..10 {
+        let byte = *bytes.get(index)?;
+        value |= u64::from(byte & 0x7f) << (7 * index);
+        if byte < 0x80 {
             // Only one bit of the tenth byte fits into a u64.
-            return if shift == 63 && *byte > 1 {
-                Err(Malformed::Varint)
-            } else {
-                Ok(value)
-            };
+            let fits = index < 9 || byte <= 1;
+            return fits.then_some((value, NonZeroUsize::MIN.saturating_add(index)));
         }
     }
-    Err(Malformed::Varint)
+    None
 }

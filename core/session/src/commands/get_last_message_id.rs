@@ -2,7 +2,7 @@
 //! or ERROR.
 
 use super::authorized_consumer;
-use super::send::message_id;
+use super::send::entry_id;
 use crate::authorization::Action;
 use crate::pending::PendingRequest;
 use crate::session::{Context, Session};
@@ -71,7 +71,7 @@ pub(crate) fn on_found(
     let response = CommandGetLastMessageIdResponse {
         last_message_id: Some(MessageIdData {
             batch_index: Some(batch_index),
-            ..message_id(last.position, partition)
+            ..entry_id(last.position, partition).into()
         }),
         request_id: Some(request_id),
         consumer_mark_delete_position: mark_delete,

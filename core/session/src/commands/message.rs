@@ -1,15 +1,16 @@
 //! Commands pushed to consumers: MESSAGE, ACTIVE_CONSUMER_CHANGE and REACHED_END_OF_TOPIC.
 
-use super::send::message_id;
+use super::send::entry_id;
 use crate::delivered_entry::{ChunkedDeliveryId, chunk_id};
 use crate::handles::HandleState;
 use crate::interface::{OutFrame, SessionEffect, WriteToken};
 use crate::session::{Context, Session};
 use hulse_events::Delivery;
 use hulse_model::{ConsumerId, Domain, WallTime};
+use hulse_pulsar_wire::broker_command::{BrokerCommand, MessageHeader};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
-    BaseCommand, CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
+    CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
 };
 
 /// Drops deliveries to a closing consumer. The topic redelivers them after the close.
@@ -28,20 +29,23 @@ pub(crate) fn deliver(
         session.peer.keeps_half_messages() && consumer.topic.domain() == Domain::Persistent;
     for delivery in deliveries {
         let bytes = delivery.entry.len() as u64;
-        let message = CommandMessage {
-            consumer_id: Some(id),
-            message_id: Some(message_id(delivery.position, partition)),
+        let header = MessageHeader {
+            consumer_id: id,
+            message_id: entry_id(delivery.position, partition),
             redelivery_count: (delivery.redelivery_count > 0).then_some(delivery.redelivery_count),
-            ack_set: delivery
-                .ack_set
-                .map(|set| set.to_wire())
-                .unwrap_or_default(),
             consumer_epoch: delivery.epoch,
             // `Expectation:` PIP-491: on every MESSAGE, 1 included; its absence means an older broker.
             message_permits: session
                 .settings
                 .message_permits_enabled
                 .then_some(delivery.permits),
+        };
+        let command = match delivery.ack_set {
+            None => BrokerCommand::Message(header),
+            Some(set) => BrokerCommand::from(Cmd::Message(CommandMessage {
+                ack_set: set.to_wire(),
+                ..header.into()
+            })),
         };
         let chunked_delivery = if replaces_uuids {
             chunked_delivery_of(session, id, &delivery.entry, ctx.now.wall)
@@ -50,7 +54,7 @@ pub(crate) fn deliver(
         };
         let position = delivery.position;
         ctx.effects.push(SessionEffect::SendFrame(OutFrame {
-            command: BaseCommand::new(Cmd::Message(message)),
+            command,
             payload: Some(session.entry_for_delivery(delivery.entry, chunked_delivery)),
             token: WriteToken {
                 bytes,

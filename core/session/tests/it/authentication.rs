@@ -3,7 +3,7 @@
 
 use hulse_events::BrokerError;
 use hulse_model::{Now, SessionId, WallTime};
-use hulse_pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::client_frame::ClientFrame;
 use hulse_session::{
     Action, Authenticated, AuthenticationPolicy, AuthorizationProvider, Principal, Resource,
     Session, SessionEffect, SessionInput, SessionSettings,
@@ -73,7 +73,9 @@ impl Fixture {
             .handle(Now::at_millis(self.seconds * 1000), input, &mut effects);
         let describe = |effect| match effect {
             SessionEffect::WakeAt(_) => None,
-            SessionEffect::SendFrame(frame) => Some(print_command(&frame.command)),
+            SessionEffect::SendFrame(frame) => {
+                Some(print_command(&frame.command.to_base_command()))
+            }
             SessionEffect::Close { reason } => Some(format!("close: {reason}")),
             SessionEffect::Authenticate(it) => {
                 let whose = if it.is_original { " original" } else { "" };
@@ -94,10 +96,10 @@ impl Fixture {
 
     fn send(&mut self, line: &str) -> String {
         let command = parse_command(&node::parse(line.trim()).unwrap()).unwrap();
-        self.handle(SessionInput::Frame(Frame {
-            command,
-            payload: None,
-        }))
+        self.handle(SessionInput::Frame(ClientFrame::new(
+            command.cmd.unwrap(),
+            None,
+        )))
     }
 
     fn accept(&mut self, role: &str, expiry_seconds: Option<u64>) -> String {

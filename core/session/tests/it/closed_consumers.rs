@@ -50,7 +50,7 @@ fn cpp_gets_a_close_after_a_refusal_that_it_would_not_repeat() {
         let mut sent = Vec::new();
         for effect in handle(&mut session, 0, SessionInput::Event(event)) {
             if let SessionEffect::SendFrame(frame) = effect {
-                sent.extend(frame.command.cmd);
+                sent.extend(frame.command.to_base_command().cmd);
             }
         }
         assert!(matches!(sent[0], Cmd::Error(_)));

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use hulse_events::SessionEvent;
 use hulse_model::{Instant, Now, SessionId, TopicName, WallTime};
 use hulse_pulsar_wire::Message;
-use hulse_pulsar_wire::frame::{Frame, decode_frame};
+use hulse_pulsar_wire::client_frame::{ClientFrame, decode_client_frame};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     BaseCommand, CommandConnect, CommandFlow, CommandPing, CommandPong, CommandProducer,
@@ -46,10 +46,7 @@ pub(crate) fn handle(
 }
 
 pub(crate) fn frame(command: Cmd) -> SessionInput {
-    SessionInput::Frame(Frame {
-        command: BaseCommand::new(command),
-        payload: None,
-    })
+    SessionInput::Frame(ClientFrame::new(command, None))
 }
 
 /// Encodes a possibly invalid command and decodes it as a received frame.
@@ -59,7 +56,7 @@ fn from_peer(command: &BaseCommand) -> SessionInput {
     bytes.extend_from_slice(&(length + 4).to_be_bytes());
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(&command.encode_to_vec());
-    match decode_frame(&mut bytes, 1_000_000) {
+    match decode_client_frame(&mut bytes, 1_000_000) {
         Ok(frame) => SessionInput::Frame(frame.expect("whole")),
         Err(error) => SessionInput::InvalidFrame(error),
     }
@@ -265,7 +262,9 @@ fn keepalive_does_not_look_at_the_wall_clock() {
         assert_eq!(effects, []);
         session.handle(now(40_000, 10 * DAY), SessionInput::Timeout, &mut effects);
         let pings = effects.iter().filter(|effect| match effect {
-            SessionEffect::SendFrame(frame) => matches!(frame.command.cmd, Some(Cmd::Ping(_))),
+            SessionEffect::SendFrame(frame) => {
+                matches!(frame.command.to_base_command().cmd, Some(Cmd::Ping(_)))
+            }
             _ => false,
         });
         assert_eq!(pings.count(), 1, "{effects:?}");

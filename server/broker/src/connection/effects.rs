@@ -3,6 +3,7 @@
 use super::{Connection, authentication};
 use crate::cluster::answer_lookup;
 use hulse_events::{SessionEvent, ToSession};
+use hulse_pulsar_wire::broker_command::BrokerCommand;
 use hulse_session::SessionEffect;
 use std::sync::Arc;
 
@@ -12,8 +13,10 @@ impl Connection {
         for effect in self.effects.drain(..) {
             match effect {
                 SessionEffect::SendFrame(frame) => {
-                    let now = || self.broker.now().instant;
-                    self.broker.refusals.observe(&frame.command, self.peer, now);
+                    if let BrokerCommand::Other(command) = &frame.command {
+                        let now = || self.broker.now().instant;
+                        self.broker.refusals.observe(command, self.peer, now);
+                    }
                     self.outbox.push(frame);
                 }
                 SessionEffect::Command(message) => {

@@ -2,9 +2,8 @@
 
 use super::Transport;
 use bytes::BytesMut;
-use hulse_pulsar_wire::frame::{
-    Frame, FrameError, check_command_size, decode_frame, missing_bytes,
-};
+use hulse_pulsar_wire::client_frame::{ClientFrame, decode_client_frame};
+use hulse_pulsar_wire::frame::{FrameError, check_command_size, missing_bytes};
 use std::io;
 
 /// Read size for a quiet connection.
@@ -125,13 +124,13 @@ impl Inbound {
     }
 
     /// Decodes the next complete frame.
-    pub fn next_frame(&mut self, connected: bool) -> Result<Option<Frame>, FrameError> {
+    pub fn next_frame(&mut self, connected: bool) -> Result<Option<ClientFrame>, FrameError> {
         if connected {
             self.frame_bytes_max = self.connected_frame_bytes_max;
         }
         check_command_size(&self.buffer, COMMAND_BYTES_MAX)?;
         let before = self.buffer.len();
-        let frame = decode_frame(&mut self.buffer, self.frame_bytes_max)?;
+        let frame = decode_client_frame(&mut self.buffer, self.frame_bytes_max)?;
         if before - self.buffer.len() > LARGE_MESSAGE_BYTES {
             self.buffer = BytesMut::from(&self.buffer[..]);
             // The next message may be large too, and should use little memory while it waits for a

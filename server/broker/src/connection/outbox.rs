@@ -7,7 +7,6 @@
 use super::Transport;
 use bytes::{Buf, Bytes, BytesMut};
 use hulse_model::{Position, TopicName};
-use hulse_pulsar_wire::frame::{encode_command, encode_payload_header};
 use hulse_session::{ChunkedDeliveryId, OutFrame, WriteToken, WrittenFrames};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -72,11 +71,13 @@ impl Outbox {
         let mut has_own_chunk = false;
         match frame.payload {
             None => {
-                encode_command(&frame.command, &mut self.gathered);
+                frame.command.encode_header(0, &mut self.gathered);
                 self.queued_bytes += (self.gathered.len() - before) as u64;
             }
             Some(payload) => {
-                encode_payload_header(&frame.command, payload.len(), &mut self.gathered);
+                frame
+                    .command
+                    .encode_header(payload.len(), &mut self.gathered);
                 self.queued_bytes += (self.gathered.len() - before + payload.len()) as u64;
                 if payload.len() <= COPIED_BYTES_MAX {
                     self.gathered.extend_from_slice(&payload);

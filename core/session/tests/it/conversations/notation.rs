@@ -139,12 +139,12 @@ impl TranscriptRunner {
                 let (version, protocol) = rest.rsplit_once(' ').expect("client \"version\" number");
                 let connect =
                     format!("CONNECT client_version={version} protocol_version={protocol}");
-                self.handle(SessionInput::Frame(commands::parse_frame(&connect)));
+                self.handle(SessionInput::Frame(commands::parse_frame(&connect).into()));
                 return Vec::new();
             }
-            "C:" => SessionInput::Frame(commands::parse_frame(rest)),
+            "C:" => SessionInput::Frame(commands::parse_frame(rest).into()),
             "C!" => match self.frame_of_bytes(rest) {
-                Ok(frame) => SessionInput::Frame(frame),
+                Ok(frame) => SessionInput::Frame(frame.into()),
                 Err(error) => SessionInput::InvalidFrame(error),
             },
             "T>" => SessionInput::Event(topic_messages::parse(rest)),
@@ -280,6 +280,7 @@ fn print(effect: &SessionEffect, unwritten: &mut WrittenFrames) -> Option<String
             token,
         }) => {
             unwritten.add(*token);
+            let command = &command.to_base_command();
             let entry = payload
                 .as_ref()
                 .map(|entry| format!(" + {}", entries::print(entry)));

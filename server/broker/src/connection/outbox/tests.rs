@@ -4,6 +4,8 @@ use crate::connection::outbox::Outbox;
 use bytes::{Bytes, BytesMut};
 use hulse_events::ErrorCode;
 use hulse_model::{Position, TopicName};
+use hulse_pulsar_wire::broker_command::BrokerCommand;
+use hulse_pulsar_wire::client_frame::ClientFrame;
 use hulse_pulsar_wire::frame::{FrameError, decode_frame, encode_payload_header, max_frame_size};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{BaseCommand, CommandSend};
@@ -33,7 +35,7 @@ fn send_command() -> BaseCommand {
 
 fn with_payload(bytes: usize) -> OutFrame {
     let mut frame = handshake_error(ErrorCode::UnknownError, "x");
-    frame.command = send_command();
+    frame.command = BrokerCommand::Other(Box::new(send_command()));
     frame.payload = Some(Bytes::from(vec![7; bytes]));
     frame
 }
@@ -106,7 +108,7 @@ async fn fragmented_frames_are_reassembled() {
             ReadOutcome::Eof
         );
         while let Some(frame) = inbound.next_frame(true).unwrap() {
-            assert_eq!(frame.payload.unwrap().len(), 200_000);
+            assert!(matches!(frame, ClientFrame::Send(_, entry) if entry.len() == 200_000));
             found += 1;
         }
     }

@@ -210,7 +210,7 @@ impl TestBroker {
     pub fn send(&mut self, id: SessionId, command: Cmd, payload: Option<Bytes>) {
         let command = BaseCommand::new(command);
         command.validate().expect("clients send valid commands");
-        self.handle_session_input(id, SessionInput::Frame(Frame { command, payload }));
+        self.handle_session_input(id, SessionInput::Frame(Frame { command, payload }.into()));
     }
 
     pub fn disconnect(&mut self, id: SessionId) {
@@ -444,11 +444,9 @@ impl TestBroker {
         for effect in effects {
             match effect {
                 SessionEffect::SendFrame(frame) => {
-                    frame
-                        .command
-                        .validate()
-                        .expect("the broker sends valid commands");
-                    self.write(id, frame.command, frame.payload, frame.token);
+                    let command = frame.command.to_base_command();
+                    command.validate().expect("the broker sends valid commands");
+                    self.write(id, command, frame.payload, frame.token);
                 }
                 SessionEffect::Command(message) => self.node.send(message),
                 SessionEffect::ListTopics(request) => self.list_topics(id, request),

@@ -129,7 +129,7 @@ impl Fixture {
                 ClientEffect::SendFrame(frame) if !self.is_partitioned => {
                     let frame = round_trip(&frame.command, frame.payload.as_deref());
                     self.queue
-                        .push_back(PendingInput::Session(SessionInput::Frame(frame)));
+                        .push_back(PendingInput::Session(SessionInput::Frame(frame.into())));
                 }
                 ClientEffect::SendFrame(_) | ClientEffect::Reconnect { .. } => {}
                 ClientEffect::AuthChallenge => unreachable!("the client has no credentials"),
@@ -153,7 +153,8 @@ impl Fixture {
                 SessionEffect::SendFrame(out) => {
                     written.add(out.token);
                     if !self.is_partitioned {
-                        let frame = round_trip(&out.command, out.payload.as_deref());
+                        let frame =
+                            round_trip(&out.command.to_base_command(), out.payload.as_deref());
                         self.queue
                             .push_back(PendingInput::Client(ClientInput::Frame(frame)));
                     }
