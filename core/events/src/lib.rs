@@ -38,7 +38,7 @@ pub use dead_letter::{
     DEAD_LETTER_TOPIC, DeadLetterChunk, DeadLetterError, DeadLetterRequest, DeadLetterResponse,
 };
 pub use error::{BrokerError, ErrorCode, TOO_MANY_TOPICS};
-pub use log::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
+pub use log::{LogContents, LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 pub use owner::{OwnerRequest, TopicOwner};
 pub use policies::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,

@@ -137,6 +137,33 @@ pub enum CursorRecord {
     Delta(Bytes),
 }
 
+/// What an opened log holds. Pairs are keyed by ledger id; times are milliseconds since the Unix epoch.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LogContents {
+    /// The last entry id of each non-empty ledger, in order.
+    pub entry_ranges: Vec<(i64, i64)>,
+    /// Each ledger's size.
+    pub bytes: Vec<(i64, u64)>,
+    /// Message counts, unknown for a ledger left open by a crash.
+    pub messages: Vec<LedgerMessages>,
+    /// The latest delivery time in each ledger with delayed messages.
+    pub delayed: Vec<(i64, u64)>,
+    /// When each ledger was sealed.
+    pub sealed: Vec<(i64, u64)>,
+    /// What has happened to the log before this opening.
+    pub history: Box<LogHistory>,
+    /// The durable cursors.
+    pub cursors: Vec<SavedCursor>,
+    /// The buckets of the delayed index.
+    pub buckets: Vec<SavedBucket>,
+    /// The result of the last compaction.
+    pub compacted: Option<Box<CompactedLedger>>,
+    /// The topic's properties.
+    pub properties: Vec<(String, String)>,
+    /// The last position of a terminated topic.
+    pub terminated: Option<Position>,
+}
+
 /// A reply from a topic log.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "fields are documented on their variant")]
@@ -146,27 +173,8 @@ pub enum LogReply {
         op_id: OpId,
         result: Result<TopicExistence, LogError>,
     },
-    /// Reply to `Open`. Pairs are keyed by ledger id; times are milliseconds since the Unix epoch.
-    ///
-    /// - `entry_ranges`: the last entry id of each non-empty ledger, in order
-    /// - `bytes`: each ledger's size
-    /// - `messages`: message counts, unknown for a ledger left open by a crash
-    /// - `delayed`: the latest delivery time in each ledger with delayed messages
-    /// - `sealed`: when each ledger was sealed
-    /// - `terminated`: the last position of a terminated topic
-    Opened {
-        entry_ranges: Vec<(i64, i64)>,
-        bytes: Vec<(i64, u64)>,
-        messages: Vec<LedgerMessages>,
-        delayed: Vec<(i64, u64)>,
-        sealed: Vec<(i64, u64)>,
-        history: Box<LogHistory>,
-        cursors: Vec<SavedCursor>,
-        buckets: Vec<SavedBucket>,
-        compacted: Option<Box<CompactedLedger>>,
-        properties: Vec<(String, String)>,
-        terminated: Option<Position>,
-    },
+    /// Reply to `Open`. Boxed, because every stored entry moves a reply several times.
+    Opened(Box<LogContents>),
     /// Reply to `Open`.
     OpenFailed { error: LogError },
     /// Reply to `Append`.

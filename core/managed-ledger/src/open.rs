@@ -29,7 +29,7 @@ use crate::store::{CallId, StoreError, bodies};
 use find::{Found, find};
 use hulse_events::log::{LedgerMessages, SavedBucket, SavedCursor};
 use hulse_events::source_stamp::LogHistory;
-use hulse_events::{LogError, LogReply};
+use hulse_events::{LogContents, LogError, LogReply};
 use hulse_model::ledger::{LedgerError, LedgerReply};
 use hulse_model::metadata::{Condition, MetadataReply};
 use hulse_model::{Now, TopicName};
@@ -391,7 +391,7 @@ impl ManagedLedger {
             .collect();
         let mut properties = self.list.properties.clone();
         properties.retain(|(key, _)| !is_reserved(key));
-        effects.push(Effect::Reply(LogReply::Opened {
+        effects.push(Effect::Reply(LogReply::Opened(Box::new(LogContents {
             entry_ranges,
             bytes,
             messages,
@@ -403,7 +403,7 @@ impl ManagedLedger {
             compacted: self.compacted_ledger().map(Box::new),
             properties,
             terminated: self.list.terminated,
-        }));
+        }))));
         let mut ctx = Context {
             now,
             calls: &mut self.calls,

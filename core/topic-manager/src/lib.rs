@@ -19,6 +19,7 @@ mod timers;
 mod traffic;
 
 pub use publish_latency::PublishLatency;
+pub use runs::RunKey;
 pub use shutdown::rejection;
 pub use stats_registry::TopicStatsEntry;
 
@@ -177,9 +178,6 @@ pub enum ManagerEffect {
     },
 }
 
-/// [`Topic::handle`] or [`Topic::handle_in_run`].
-type Handler = fn(&mut Topic, Now, TopicInput, &mut Vec<TopicEffect>);
-
 struct LoadedTopic {
     /// Boxed because a growing hash map moves its values.
     topic: Box<Topic>,
@@ -235,11 +233,9 @@ impl TopicManager {
     /// Handles one input and appends the resulting effects in order.
     pub fn handle(&mut self, now: Now, input: ManagerInput, effects: &mut Vec<ManagerEffect>) {
         match input {
-            ManagerInput::Command(command) => {
-                self.handle_command(now, command, Topic::handle, effects)
-            }
+            ManagerInput::Command(command) => self.handle_command(now, command, effects),
             ManagerInput::LogReply { topic, reply } => {
-                self.handle_log_reply(now, &topic, reply, Topic::handle, effects)
+                self.handle_log_reply(now, &topic, reply, effects)
             }
             ManagerInput::DeadLetterResponse { topic, response } => {
                 self.with_topic(&topic, effects, |topic, topic_effects| {
@@ -395,7 +391,6 @@ impl TopicManager {
         now: Now,
         name: &TopicName,
         reply: LogReply,
-        handle: Handler,
         effects: &mut Vec<ManagerEffect>,
     ) {
         let mut stored_since = None;
@@ -404,20 +399,14 @@ impl TopicManager {
             if matches!(reply, LogReply::Stored { .. }) {
                 stored_since = topic.oldest_append_since();
             }
-            handle(topic, now, TopicInput::Log(reply), topic_effects);
+            topic.handle(now, TopicInput::Log(reply), topic_effects);
         });
         if let Some(since) = stored_since {
             self.publish_latency.record(since, now.instant);
         }
     }
 
-    fn handle_command(
-        &mut self,
-        now: Now,
-        to: ToTopic,
-        handle: Handler,
-        effects: &mut Vec<ManagerEffect>,
-    ) {
+    fn handle_command(&mut self, now: Now, to: ToTopic, effects: &mut Vec<ManagerEffect>) {
         let ToTopic {
             topic: name,
             session,
@@ -426,12 +415,7 @@ impl TopicManager {
         let mut command = Some(command);
         self.with_topic(&name, effects, |topic, topic_effects| {
             if let Some(command) = command.take() {
-                handle(
-                    topic,
-                    now,
-                    TopicInput::Command { session, command },
-                    topic_effects,
-                );
+                topic.handle(now, TopicInput::Command { session, command }, topic_effects);
             }
         });
         let command = match command {

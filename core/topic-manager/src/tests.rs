@@ -2,7 +2,8 @@ use crate::policy_hierarchy::PolicyHierarchy;
 use crate::timers::TimerMap;
 use crate::{ManagerEffect, ManagerInput, TopicManager};
 use hulse_events::{
-    AddProducer, BacklogQuota, LogReply, LogRequest, Policies, SessionEvent, ToTopic, TopicCommand,
+    AddProducer, BacklogQuota, LogContents, LogReply, LogRequest, Policies, SessionEvent, ToTopic,
+    TopicCommand,
 };
 use hulse_model::{Instant, Now, SessionId, TopicName};
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
@@ -38,7 +39,7 @@ fn add_producer(topic: &str) -> ManagerInput {
 }
 
 fn opened(topic: &str) -> ManagerInput {
-    let reply = LogReply::Opened {
+    let reply = LogReply::Opened(Box::new(LogContents {
         entry_ranges: vec![],
         bytes: vec![],
         messages: vec![],
@@ -50,7 +51,7 @@ fn opened(topic: &str) -> ManagerInput {
         compacted: None,
         properties: vec![],
         terminated: None,
-    };
+    }));
     ManagerInput::LogReply {
         topic: name(topic),
         reply,

@@ -23,6 +23,7 @@ mod prefetch;
 mod replicators;
 mod requests;
 mod retention_policies;
+mod runs;
 mod schemas;
 mod topic_scan;
 
@@ -133,13 +134,25 @@ impl ShardInput {
     /// Whether both are publishes, or both are confirmed appends. Such a run passes through each
     /// component as a whole.
     #[must_use]
+    #[inline]
     pub fn forms_run_with(&self, next: &ShardInput) -> bool {
-        let is_publish = |to: &ToTopic| matches!(to.command, TopicCommand::Publish(_));
-        let is_stored = |reply| matches!(reply, &LedgerReply::Appended { result: Ok(()), .. });
-        match (self, next) {
-            (ShardInput::Command(a), ShardInput::Command(b)) => is_publish(a) && is_publish(b),
-            (ShardInput::Ledger(a), ShardInput::Ledger(b)) => is_stored(a) && is_stored(b),
-            _ => false,
+        self.is_publish() && next.is_publish()
+            || self.confirmed_ledger().is_some() && next.confirmed_ledger().is_some()
+    }
+
+    fn is_publish(&self) -> bool {
+        matches!(self, ShardInput::Command(to) if matches!(to.command, TopicCommand::Publish(_)))
+    }
+
+    /// The ledger, if this confirms an append.
+    fn confirmed_ledger(&self) -> Option<i64> {
+        match self {
+            ShardInput::Ledger(LedgerReply::Appended {
+                ledger,
+                result: Ok(()),
+                ..
+            }) => Some(*ledger),
+            _ => None,
         }
     }
 }
@@ -277,7 +290,7 @@ impl Shard {
         let mut inputs = inputs.drain(..);
         while let Some(input) = inputs.next() {
             let next = inputs.as_slice().first();
-            let run_continues = next.is_some_and(|next| input.forms_run_with(next));
+            let mut run_continues = next.is_some_and(|next| input.forms_run_with(next));
             match input {
                 ShardInput::Command(message) => self.handle_command(now, message, outputs),
                 ShardInput::DeadLetterEvent(message) => {
@@ -288,6 +301,18 @@ impl Shard {
                 ShardInput::Replication(input) => self.work.push_back(Work::Replication(input)),
                 ShardInput::Ledger(reply) if self.is_schema_reply(&reply) => {
                     self.handle_schema_ledger_reply(now, reply, outputs);
+                }
+                ShardInput::Ledger(
+                    reply @ LedgerReply::Appended {
+                        ledger,
+                        result: Ok(()),
+                        ..
+                    },
+                ) => {
+                    self.handle_confirmations(now, ledger, reply, &mut inputs);
+                    self.route_log_effects(outputs);
+                    let next = inputs.as_slice().first();
+                    run_continues = next.is_some_and(|next| next.confirmed_ledger().is_some());
                 }
                 ShardInput::Ledger(reply) => {
                     self.logs.handle_ledger(now, reply, &mut self.log_effects);
@@ -458,20 +483,20 @@ impl Shard {
     }
 
     fn drain_work(&mut self, now: Now, outputs: &mut ShardOutputs) {
-        while let Some(work) = self.work.pop_front() {
+        loop {
+            if self.work.len() > 1 && self.handle_queued_run(now, outputs) {
+                continue;
+            }
+            let Some(work) = self.work.pop_front() else {
+                return;
+            };
             match work {
                 Work::DeadLetter(input) => self.handle_dead_letter_input(now, input, outputs),
                 Work::Replication(input) => self.handle_replication_input(now, input, outputs),
                 Work::Call(topic, call) => self.send_call(now, topic, *call, outputs),
                 Work::CallResult(op_id, result) => self.complete_call(op_id, result),
                 Work::Manager(input) => {
-                    let effects = &mut self.manager_effects;
-                    match self.work.front() {
-                        Some(Work::Manager(next)) => {
-                            self.manager.handle_before(now, input, next, effects)
-                        }
-                        _ => self.manager.handle(now, input, effects),
-                    }
+                    self.manager.handle(now, input, &mut self.manager_effects);
                     self.route_manager_effects(outputs);
                 }
                 Work::Log(mut topic, mut request) => {

@@ -15,6 +15,7 @@ pub(crate) mod demand;
 use bytes::{Bytes, BytesMut};
 use foldhash::fast::FixedState;
 use hulse_model::{Instant, Position};
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, Hash, Hasher};
 use std::time::Duration;
@@ -208,10 +209,13 @@ impl TailCache {
 impl EvictionQueue {
     fn insert(&mut self, entries: &mut Entries, now: Instant, key: Key, body: Bytes) {
         let cost = body.len() + OVERHEAD_BYTES;
-        if cost > self.budget_bytes || entries.contains_key(&key) {
+        if cost > self.budget_bytes {
             return;
         }
-        entries.insert(key, self.detach(body));
+        let Entry::Vacant(vacant) = entries.entry(key) else {
+            return;
+        };
+        vacant.insert(self.detach(body));
         self.order.push_back((now, key, cost));
         self.bytes += cost;
         self.evict_excess(entries);

@@ -11,6 +11,7 @@ mod existence;
 mod offload;
 mod prefetch;
 mod reads;
+mod runs;
 
 use crate::cache::TailCache;
 use crate::cache::demand::Demand;
@@ -415,20 +416,11 @@ impl TopicLogs {
         &mut self,
         now: Now,
         number: u32,
-        mut request: LogRequest,
+        request: LogRequest,
         effects: &mut Vec<Effect>,
     ) {
         match request {
-            LogRequest::Append {
-                ref mut body,
-                messages,
-                ..
-            } => {
-                if let Some(log) = self.logs.get_mut(&number) {
-                    log.machine.add_entry_metadata(now, body, messages);
-                    log.bodies.push_back(body.clone());
-                }
-            }
+            LogRequest::Append { .. } => return self.append(now, number, [request], effects),
             LogRequest::Read {
                 op_id,
                 from,

@@ -35,10 +35,10 @@ fn reopen(fixture: &mut Fixture) -> (OwnerId, Vec<BucketId>) {
     let next = fixture.open();
     fixture.settle();
     let found = fixture.take_replies().into_iter().find_map(|(_, reply)| {
-        let LogReply::Opened { buckets, .. } = reply else {
+        let LogReply::Opened(log) = reply else {
             return None;
         };
-        Some(buckets.into_iter().map(|saved| saved.bucket).collect())
+        Some(log.buckets.into_iter().map(|saved| saved.bucket).collect())
     });
     (next, found.expect("it opens"))
 }

@@ -209,9 +209,7 @@ fn a_full_cursor_ledger_stays_in_use_while_no_ledger_can_be_created() {
     ));
     open(&mut fixture);
     let replies = fixture.take_replies();
-    assert!(
-        matches!(&replies[..], [(_, LogReply::Opened { cursors, .. })] if cursors[0].snapshot == "2")
-    );
+    assert!(matches!(&replies[..], [(_, LogReply::Opened(log))] if log.cursors[0].snapshot == "2"));
 }
 
 /// Timeouts and errors at random, while ledgers are created ahead of each rollover.

@@ -48,9 +48,10 @@ fn restored(fixture: &mut Fixture, owner: OwnerId) -> (OwnerId, String) {
     let owner = fixture.open();
     fixture.settle();
     let replies = fixture.take_replies();
-    let [(_, LogReply::Opened { cursors, .. })] = replies.as_slice() else {
+    let [(_, LogReply::Opened(log))] = replies.as_slice() else {
         panic!("{replies:?}")
     };
+    let cursors = &log.cursors;
     let [cursor] = cursors.as_slice() else {
         return (owner, "none".to_owned());
     };
@@ -262,9 +263,10 @@ fn restored_from_fallback(
     let owner = fixture.open();
     fixture.settle();
     let replies = fixture.take_replies();
-    let [(_, LogReply::Opened { cursors, .. })] = replies.as_slice() else {
+    let [(_, LogReply::Opened(log))] = replies.as_slice() else {
         panic!("{replies:?}")
     };
+    let cursors = &log.cursors;
     let [cursor] = cursors.as_slice() else {
         panic!("{cursors:?}")
     };

@@ -75,9 +75,10 @@ fn an_auxiliary_entry_takes_an_index_and_is_counted_in_the_ledger_list() {
     fixture.take_replies();
     fixture.open();
     fixture.settle();
-    let [(_, LogReply::Opened { messages, .. })] = &fixture.take_replies()[..] else {
+    let [(_, LogReply::Opened(log))] = &fixture.take_replies()[..] else {
         panic!("the log has not opened");
     };
+    let messages = &log.messages;
     assert_eq!(
         (messages[0].messages, messages[0].auxiliary_entries),
         (4, 2)

@@ -5,7 +5,7 @@ use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
 use hulse_events::log::CursorRecord;
-use hulse_events::{LogReply, LogRequest};
+use hulse_events::{LogContents, LogReply, LogRequest};
 use hulse_managed_ledger::Settings;
 use hulse_model::Position;
 use std::collections::BTreeMap;
@@ -221,12 +221,13 @@ impl Scenario {
     fn handle_replies(&mut self) {
         for (owner, reply) in self.fixture.take_replies() {
             match reply {
-                LogReply::Opened {
-                    entry_ranges,
-                    cursors,
-                    properties,
-                    ..
-                } => {
+                LogReply::Opened(log) => {
+                    let LogContents {
+                        entry_ranges,
+                        cursors,
+                        properties,
+                        ..
+                    } = *log;
                     let property = properties
                         .first()
                         .map(|(_, value)| value.parse().expect("a number"));

@@ -76,9 +76,10 @@ impl Log {
         self.owner = self.fixture.open();
         self.fixture.settle();
         let replies = self.fixture.take_replies();
-        let [(_, LogReply::Opened { cursors, .. })] = &replies[..] else {
+        let [(_, LogReply::Opened(log))] = &replies[..] else {
             panic!("{replies:?}")
         };
+        let cursors = &log.cursors;
         let parts = std::iter::once(&cursors[0].snapshot).chain(&cursors[0].deltas);
         Vec::from_iter(parts.map(|part| String::from_utf8_lossy(part))).join("+")
     }

@@ -197,7 +197,7 @@ fn other_hulse_properties_are_returned_on_open() {
         .take_replies()
         .into_iter()
         .find_map(|(_, reply)| match reply {
-            LogReply::Opened { properties, .. } => Some(properties),
+            LogReply::Opened(log) => Some(log.properties),
             _ => None,
         });
     assert_eq!(reported, Some(vec![pair("hulse.dead-letters", "true")]));

@@ -524,10 +524,10 @@ fn a_clean_close_needs_no_recovery() {
     assert!(
         matches!(
             &opened[0].1,
-            LogReply::Opened { entry_ranges, messages, delayed, .. }
-                if entry_ranges == &[(1, 2)]
-                    && matches!(messages[..], [hulse_events::log::LedgerMessages { ledger: 1, messages: 9, auxiliary_entries: 0 }])
-                    && delayed == &[(1, 70)]
+            LogReply::Opened(log)
+                if log.entry_ranges == [(1, 2)]
+                    && matches!(log.messages[..], [hulse_events::log::LedgerMessages { ledger: 1, messages: 9, auxiliary_entries: 0 }])
+                    && log.delayed == [(1, 70)]
         ),
         "{opened:?}"
     );
@@ -617,7 +617,7 @@ fn a_restored_log_has_a_new_opening_although_the_clock_is_behind() {
         fixture.open();
         fixture.settle();
         match fixture.take_replies().pop() {
-            Some((_, LogReply::Opened { history, .. })) => history.openings,
+            Some((_, LogReply::Opened(log))) => log.history.openings,
             other => panic!("{other:?}"),
         }
     };

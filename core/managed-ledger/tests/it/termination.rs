@@ -39,7 +39,7 @@ fn terminated(fixture: &mut Fixture, owner: OwnerId) -> Option<Position> {
     fixture.open();
     fixture.settle();
     match take_replies(fixture).as_slice() {
-        [LogReply::Opened { terminated, .. }] => *terminated,
+        [LogReply::Opened(log)] => log.terminated,
         other => panic!("{other:?}"),
     }
 }

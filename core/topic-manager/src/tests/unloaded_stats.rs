@@ -2,7 +2,7 @@
 
 use super::*;
 use bytes::Bytes;
-use hulse_events::{Publish, SavedCursor};
+use hulse_events::{LogContents, Publish, SavedCursor};
 use hulse_model::Position;
 
 /// Whether the topic is loaded, messages in, and each subscription's name and backlog.
@@ -66,22 +66,24 @@ impl Fixture {
 
     fn reply_to(&mut self, request: LogRequest) -> Option<LogReply> {
         Some(match request {
-            LogRequest::Open { .. } | LogRequest::OpenToDelete => LogReply::Opened {
-                entry_ranges: (self.entries > 0)
-                    .then_some((1, self.entries - 1))
-                    .into_iter()
-                    .collect(),
-                bytes: vec![(1, 5 * self.entries.unsigned_abs())],
-                messages: vec![],
-                delayed: vec![],
-                sealed: Vec::new(),
-                history: Box::default(),
-                cursors: self.cursors.clone(),
-                buckets: vec![],
-                compacted: None,
-                properties: vec![],
-                terminated: None,
-            },
+            LogRequest::Open { .. } | LogRequest::OpenToDelete => {
+                LogReply::Opened(Box::new(LogContents {
+                    entry_ranges: (self.entries > 0)
+                        .then_some((1, self.entries - 1))
+                        .into_iter()
+                        .collect(),
+                    bytes: vec![(1, 5 * self.entries.unsigned_abs())],
+                    messages: vec![],
+                    delayed: vec![],
+                    sealed: Vec::new(),
+                    history: Box::default(),
+                    cursors: self.cursors.clone(),
+                    buckets: vec![],
+                    compacted: None,
+                    properties: vec![],
+                    terminated: None,
+                }))
+            }
             LogRequest::Append { op_id, .. } => {
                 self.entries += 1;
                 let position = Position::new(1, self.entries - 1);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hulse_events::compaction::CompactedLedger;
 use hulse_events::log::{BucketId, CursorRecord, LedgerMessages, SavedBucket, TopicExistence};
 use hulse_events::source_stamp::LogHistory;
-use hulse_events::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
+use hulse_events::{LogContents, LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -301,7 +301,7 @@ impl MemoryLog {
         }
         // A new owner writes to a new ledger.
         self.last = Position::new(self.last.ledger + 1, -1);
-        LogReply::Opened {
+        LogReply::Opened(Box::new(LogContents {
             entry_ranges: ranges,
             bytes,
             messages: self.messages.values().copied().collect(),
@@ -316,7 +316,7 @@ impl MemoryLog {
             compacted: self.compacted.map(Box::new),
             properties: self.properties.clone().into_iter().collect(),
             terminated: self.terminated,
-        }
+        }))
     }
 
     fn saved_buckets(&self) -> Vec<SavedBucket> {

@@ -9,7 +9,7 @@ use crate::lifecycle::termination::reject_producers_as_terminated;
 use crate::loaded::restore::OpenedLog;
 use crate::subscription::consumer_stats::reject_consumer_stats;
 use crate::subscription::consumers::{confirm_close_consumer, reject_ack};
-use hulse_events::{LogReply, Publish, SessionEvent, TopicCommand};
+use hulse_events::{LogContents, LogReply, Publish, SessionEvent, TopicCommand};
 use hulse_model::SessionId;
 
 pub(super) fn route(lifecycle: &mut Lifecycle, input: TopicInput, ctx: &mut Context<'_>) {
@@ -142,19 +142,20 @@ fn respond_without_log(session: SessionId, command: TopicCommand, ctx: &mut Cont
 fn route_log_reply(lifecycle: &mut Lifecycle, reply: LogReply, ctx: &mut Context<'_>) {
     match reply {
         LogReply::Found { op_id, result } => lifecycle.on_found(op_id, result, ctx),
-        LogReply::Opened {
-            entry_ranges,
-            bytes,
-            messages,
-            delayed,
-            sealed,
-            history,
-            cursors,
-            buckets,
-            compacted,
-            properties,
-            terminated,
-        } => {
+        LogReply::Opened(log) => {
+            let LogContents {
+                entry_ranges,
+                bytes,
+                messages,
+                delayed,
+                sealed,
+                history,
+                cursors,
+                buckets,
+                compacted,
+                properties,
+                terminated,
+            } = *log;
             let mut ledgers = Ledgers::new(entry_ranges, bytes, &messages, sealed);
             ledgers.set_history(*history);
             ledgers.set_compacted(compacted.as_deref().copied());

@@ -185,7 +185,7 @@ impl ShardContext {
         inputs: &mut Vec<ShardInput>,
         outputs: &mut ShardOutputs,
     ) {
-        let mut chunk = Vec::new();
+        let mut chunk = Vec::with_capacity(inputs.len().min(RUN_INPUTS_MAX));
         let mut waiting = inputs.drain(..);
         let mut events_since = None;
         loop {

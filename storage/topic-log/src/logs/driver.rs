@@ -9,17 +9,26 @@ use hulse_model::ledger::LedgerRequest;
 use std::collections::BTreeSet;
 
 impl TopicLogs {
-    /// Looks the log up only once: with many logs, finding it in memory dominates the cost.
     pub(super) fn drive(
         &mut self,
         number: u32,
         effects: &mut Vec<Effect>,
         input: impl FnOnce(&mut ManagedLedger, &mut Vec<hulse_managed_ledger::Effect>),
     ) {
+        self.drive_log(number, effects, |log, out| input(&mut log.machine, out));
+    }
+
+    /// Looks the log up only once: with many logs, finding it in memory dominates the cost.
+    pub(super) fn drive_log(
+        &mut self,
+        number: u32,
+        effects: &mut Vec<Effect>,
+        input: impl FnOnce(&mut Log, &mut Vec<hulse_managed_ledger::Effect>),
+    ) {
         let Some(log) = self.logs.get_mut(&number) else {
             return;
         };
-        input(&mut log.machine, &mut self.ledger_effects);
+        input(log, &mut self.ledger_effects);
         for effect in self.ledger_effects.drain(..) {
             match effect {
                 hulse_managed_ledger::Effect::Ledger(request) => {

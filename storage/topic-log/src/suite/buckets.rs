@@ -3,7 +3,7 @@
 use super::fixture::Fixture;
 use bytes::Bytes;
 use hulse_events::log::{BucketId, SavedBucket};
-use hulse_events::{LogReply, LogRequest};
+use hulse_events::{LogContents, LogReply, LogRequest};
 
 fn write(fixture: &mut Fixture<'_>, blocks: &[&'static str]) -> BucketId {
     let op_id = fixture.new_op_id();
@@ -38,11 +38,12 @@ fn read(fixture: &mut Fixture<'_>, bucket: BucketId, block: u32) -> Option<Bytes
 
 fn reopen_buckets(fixture: &mut Fixture<'_>) -> Vec<SavedBucket> {
     match fixture.open(false) {
-        LogReply::Opened {
-            buckets,
-            properties,
-            ..
-        } => {
+        LogReply::Opened(log) => {
+            let LogContents {
+                buckets,
+                properties,
+                ..
+            } = *log;
             assert_eq!(properties, [], "buckets do not appear as topic properties");
             buckets
         }

@@ -5,7 +5,7 @@ use super::LogsUnderTest;
 use super::fixture::{namespace, topic};
 use bytes::Bytes;
 use hulse_events::log::CursorRecord;
-use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_events::{LogContents, LogError, LogReply, LogRequest};
 use hulse_io::Rng;
 use hulse_model::{Position, TopicName};
 use std::collections::{BTreeMap, VecDeque};
@@ -350,11 +350,12 @@ impl Scenario<'_> {
 impl TopicModel {
     fn handle_reply(&mut self, reply: LogReply, stats: &mut RunStats) {
         match reply {
-            LogReply::Opened {
-                entry_ranges,
-                cursors,
-                ..
-            } => {
+            LogReply::Opened(log) => {
+                let LogContents {
+                    entry_ranges,
+                    cursors,
+                    ..
+                } = *log;
                 self.state = LogState::Open;
                 self.check_entry_ranges(&entry_ranges);
                 let cursor = cursors.into_iter().find(|cursor| cursor.name == CURSOR);

@@ -69,11 +69,7 @@ impl Fixture<'_> {
     /// Reopens the log and returns its entry ranges and cursors.
     pub(super) fn reopen(&mut self) -> (Vec<(i64, i64)>, Vec<SavedCursor>) {
         match self.open(false) {
-            LogReply::Opened {
-                entry_ranges,
-                cursors,
-                ..
-            } => (entry_ranges, cursors),
+            LogReply::Opened(log) => (log.entry_ranges, log.cursors),
             other => panic!("the log opens again: {other:?}"),
         }
     }
@@ -81,7 +77,8 @@ impl Fixture<'_> {
     /// Reopens the log and returns its properties, sorted.
     pub(super) fn properties_when_opened(&mut self) -> Vec<(String, String)> {
         match self.open(false) {
-            LogReply::Opened { mut properties, .. } => {
+            LogReply::Opened(log) => {
+                let mut properties = log.properties;
                 properties.sort();
                 properties
             }

@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, namespace, topic};
 use bytes::Bytes;
 use hulse_events::log::TopicExistence;
-use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_events::{LogContents, LogError, LogReply, LogRequest};
 use hulse_model::Position;
 
 pub(super) fn creation_requires_the_flag_and_the_namespace(fixture: &mut Fixture<'_>) {
@@ -22,7 +22,7 @@ pub(super) fn creation_requires_the_flag_and_the_namespace(fixture: &mut Fixture
             error: LogError::NoSuchTopic(name)
         }
     );
-    let empty = LogReply::Opened {
+    let empty = LogReply::Opened(Box::new(LogContents {
         entry_ranges: vec![],
         bytes: vec![],
         messages: vec![],
@@ -34,7 +34,7 @@ pub(super) fn creation_requires_the_flag_and_the_namespace(fixture: &mut Fixture
         compacted: None,
         properties: vec![],
         terminated: None,
-    };
+    }));
     assert_eq!(without_history(fixture.open(true)), empty);
     fixture.close();
     assert_eq!(
@@ -254,7 +254,7 @@ pub(super) fn deletion_removes_all_contents(fixture: &mut Fixture<'_>) {
     assert_eq!(fixture.open(false), missing);
     fixture.logs.crash();
     assert_eq!(fixture.open(false), missing);
-    let empty = LogReply::Opened {
+    let empty = LogReply::Opened(Box::new(LogContents {
         entry_ranges: vec![],
         bytes: vec![],
         messages: vec![],
@@ -266,7 +266,7 @@ pub(super) fn deletion_removes_all_contents(fixture: &mut Fixture<'_>) {
         compacted: None,
         properties: vec![],
         terminated: None,
-    };
+    }));
     assert_eq!(
         without_history(fixture.open(true)),
         empty,
@@ -292,7 +292,7 @@ pub(super) fn a_terminated_log_rejects_appends(fixture: &mut Fixture<'_>) {
         fixture.logs.crash();
         let reply = fixture.open(false);
         assert!(
-            matches!(&reply, LogReply::Opened { terminated, .. } if *terminated == Some(last)),
+            matches!(&reply, LogReply::Opened(log) if log.terminated == Some(last)),
             "{reply:?}"
         );
         assert_eq!(fixture.read_all().len(), 2);
@@ -301,8 +301,8 @@ pub(super) fn a_terminated_log_rejects_appends(fixture: &mut Fixture<'_>) {
 
 /// Removes the times, which differ at each opening.
 fn without_history(mut reply: LogReply) -> LogReply {
-    if let LogReply::Opened { history, .. } = &mut reply {
-        **history = Default::default();
+    if let LogReply::Opened(log) = &mut reply {
+        *log.history = Default::default();
     }
     reply
 }
