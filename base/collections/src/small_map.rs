@@ -41,6 +41,18 @@ impl<K: Ord, V> SmallMap<K, V> {
         self.first.as_ref().map(|(key, value)| (key, value))
     }
 
+    pub fn last_key_value(&self) -> Option<(&K, &V)> {
+        self.rest.last_key_value().or(self.first_key_value())
+    }
+
+    /// The value with the highest key.
+    pub fn last_mut(&mut self) -> Option<&mut V> {
+        match self.rest.last_entry() {
+            Some(last) => Some(last.into_mut()),
+            None => self.first.as_mut().map(|(_, value)| value),
+        }
+    }
+
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,

@@ -1,16 +1,37 @@
 //! An entry's position in a topic: a (ledger id, entry id) pair, signed as in Pulsar.
 
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::fmt;
 
 /// A position in a managed ledger, ordered by ledger, then entry. Entry -1 is before the ledger's
 /// first entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Position {
     /// The ledger's id.
     pub ledger: i64,
     /// The entry's number within the ledger, from 0.
     pub entry: i64,
+}
+
+/// The derived comparison takes twice the instructions, and dispatch searches by position several times for
+/// each message.
+impl Ord for Position {
+    #[inline]
+    fn cmp(&self, other: &Position) -> Ordering {
+        if self.ledger == other.ledger {
+            self.entry.cmp(&other.entry)
+        } else {
+            self.ledger.cmp(&other.ledger)
+        }
+    }
+}
+
+impl PartialOrd for Position {
+    #[inline]
+    fn partial_cmp(&self, other: &Position) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl Position {

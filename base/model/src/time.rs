@@ -31,6 +31,7 @@ impl Instant {
     /// Every state machine calls this after every input. The equivalent `flatten().min()` compiles
     /// to several kilobytes of vector code per call site.
     #[must_use]
+    #[inline]
     pub fn earliest(instants: &[Option<Instant>]) -> Option<Instant> {
         let mut earliest = None;
         for instant in instants.iter().flatten() {

@@ -214,7 +214,7 @@ impl Cursor {
         batch_size: Option<u32>,
         ranges: &EntryRanges,
     ) -> AckOutcome {
-        let messages = self.unacked_messages(position, batch_size);
+        let messages = self.remaining_messages(position, batch_size);
         if let Some(set) = self.partial.remove(&position) {
             self.partial_words -= set.words().len();
         }
@@ -288,6 +288,11 @@ impl Cursor {
         if self.is_acked(position) {
             return 0;
         }
+        self.remaining_messages(position, batch_size)
+    }
+
+    /// The unacknowledged messages of an entry that is not fully acknowledged.
+    fn remaining_messages(&self, position: Position, batch_size: Option<u32>) -> u32 {
         match self.partial.get(&position) {
             Some(known) => known.count_within(batch_size.unwrap_or(BATCH_MESSAGES_MAX)),
             None => batch_size.unwrap_or(1),

@@ -35,11 +35,21 @@ impl Block {
 
     /// Sets `first..=last` and returns the number of newly set bits.
     pub fn insert(&mut self, first: usize, last: usize) -> u64 {
+        if first == last {
+            return self.insert_one(first);
+        }
         let mut added = 0;
         for (word, mask) in self.masked(first, last) {
             added += u64::from((mask & !*word).count_ones());
             *word |= mask;
         }
+        self.count += added;
+        added
+    }
+
+    fn insert_one(&mut self, at: usize) -> u64 {
+        let added = u64::from(!self.contains(at));
+        self.words[at / 64] |= 1 << (at % 64);
         self.count += added;
         added
     }
@@ -68,6 +78,10 @@ impl Block {
 
     /// Clears `first..=last` and returns the number of bits that were set.
     pub fn remove(&mut self, first: usize, last: usize) -> u64 {
+        // The mark-delete position clears a block step by step, each time from its start.
+        let Some(first) = self.next_present(first).filter(|first| *first <= last) else {
+            return 0;
+        };
         let mut removed = 0;
         for (word, mask) in self.masked(first, last) {
             removed += u64::from((mask & *word).count_ones());
@@ -98,15 +112,13 @@ impl Block {
     }
 
     fn next(&self, from: usize, transform: impl Fn(u64) -> u64) -> Option<usize> {
-        let mut mask = u64::MAX << (from % 64);
-        for (index, word) in self.words.iter().enumerate().skip(from / 64) {
-            let found = transform(*word) & mask;
-            if found != 0 {
-                return Some(index * 64 + found.trailing_zeros() as usize);
-            }
-            mask = u64::MAX;
+        let mut index = from / 64;
+        let mut found = transform(*self.words.get(index)?) & (u64::MAX << (from % 64));
+        while found == 0 {
+            index += 1;
+            found = transform(*self.words.get(index)?);
         }
-        None
+        Some(index * 64 + found.trailing_zeros() as usize)
     }
 
     /// The words covering `first..=last`, each with the mask of its bits in that range.

@@ -243,7 +243,11 @@ impl EntrySet {
     /// The node covering `entry` and its first id.
     fn node_at(&self, entry: i64) -> Option<(i64, &Node)> {
         count_step();
-        let (start, node) = self.nodes.range(..=entry).next_back()?;
+        // Most acks and reads are at the end, which is found without a search.
+        let (start, node) = match self.nodes.last_key_value()? {
+            (start, node) if *start <= entry => (start, node),
+            _ => self.nodes.range(..=entry).next_back()?,
+        };
         let last = match node {
             Node::Run(last) => *last,
             Node::Bits(_) => start + BLOCK - 1,

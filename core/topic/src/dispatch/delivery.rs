@@ -335,7 +335,7 @@ impl Dispatcher {
         let Some(entry) = self.reader.pop(source) else {
             return false;
         };
-        let consumer = self.consumers[at].client_key;
+        let consumer = self.consumers.select(at).client_key;
         if self.mode.is_shared() {
             self.set_row(
                 position,

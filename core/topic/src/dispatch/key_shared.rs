@@ -5,6 +5,7 @@
 //! hash wait until the previous consumer has acknowledged or released its own, so a hash is never
 //! pending at two consumers.
 
+mod by_hash;
 mod packed_queue;
 mod pending_hashes;
 pub(crate) mod policy;

@@ -1,10 +1,12 @@
 //! The table of outstanding messages: those that were read, and are not acknowledged yet.
 
+mod rows;
+
 use super::permits::PermitCost;
 use crate::context::ClientKey;
-use hulse_collections::SmallMap;
 use hulse_events::transactions::TxnId;
 use hulse_model::{Instant, Position};
+use rows::Rows;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Where an outstanding message is.
@@ -137,7 +139,7 @@ impl Row {
 /// The rows, with an index for each state that is a queue.
 #[derive(Debug, Default)]
 pub(super) struct Outstanding {
-    rows: SmallMap<Position, Row>,
+    rows: Rows<Row>,
     /// Ready messages without a hash. The others are in the queues of their keys.
     ready: BTreeSet<Position>,
     backoff: BTreeSet<(Instant, Position)>,
@@ -151,15 +153,15 @@ pub(super) struct Outstanding {
 
 impl Outstanding {
     pub fn get(&self, position: Position) -> Option<Row> {
-        self.rows.get(&position).copied()
+        self.rows.get(position).copied()
     }
 
     pub fn state(&self, position: Position) -> Option<State> {
-        self.rows.get(&position).map(|row| row.state)
+        self.rows.get(position).map(|row| row.state)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (Position, &Row)> {
-        self.rows.iter().map(|(position, row)| (*position, row))
+        self.rows.iter()
     }
 
     pub fn up_to(&self, last: Position) -> impl Iterator<Item = (Position, &Row)> {
@@ -177,7 +179,7 @@ impl Outstanding {
     pub fn set(&mut self, position: Position, row: Option<Row>) -> Option<Row> {
         let old = match row {
             Some(row) => self.rows.insert(position, row),
-            None => self.rows.remove(&position),
+            None => self.rows.remove(position),
         };
         if let Some(old) = &old {
             self.index(position, old, false);

@@ -11,6 +11,8 @@ use hulse_collections::{SmallMap, SmallQueue};
 use hulse_events::{AccessMode, AddProducer};
 use hulse_model::{RequestId, WallTime};
 use hulse_transactions::LatestSends;
+use smallvec::SmallVec;
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 /// A producer that was admitted.
@@ -102,8 +104,10 @@ impl Producer {
 /// All producers, indexed by key and by name, and their pending publishes.
 #[derive(Debug, Default)]
 pub(super) struct Producers {
-    /// Boxed because a `BTreeMap` node allocates space for eleven values.
-    by_key: SmallMap<ClientKey, Box<Producer>>,
+    /// Sorted by key. The producers are boxed, so that a search reads few cache lines and a change moves little.
+    by_key: SmallVec<[(ClientKey, Box<Producer>); 1]>,
+    /// The index that was found last. A publish and its receipt each need their producer several times.
+    recent: Cell<usize>,
     by_name: SmallMap<String, ClientKey>,
     /// Appends in flight, in order. Bounded by each session's limit on pending publishes.
     pub pending_appends: SmallQueue<PendingAppend>,
@@ -120,11 +124,25 @@ pub(super) struct Producers {
 
 impl Producers {
     pub fn get(&self, client_key: ClientKey) -> Option<&Producer> {
-        self.by_key.get(&client_key).map(Box::as_ref)
+        let index = self.search(client_key).ok()?;
+        Some(&self.by_key[index].1)
     }
 
     pub fn get_mut(&mut self, client_key: ClientKey) -> Option<&mut Producer> {
-        self.by_key.get_mut(&client_key).map(Box::as_mut)
+        let index = self.search(client_key).ok()?;
+        Some(&mut self.by_key[index].1)
+    }
+
+    /// The index of a producer, or else the one at which it belongs.
+    fn search(&self, client_key: ClientKey) -> Result<usize, usize> {
+        let recent = self.by_key.get(self.recent.get());
+        if recent.is_none_or(|(key, _)| *key != client_key) {
+            let index = self
+                .by_key
+                .binary_search_by_key(&client_key, |(key, _)| *key)?;
+            self.recent.set(index);
+        }
+        Ok(self.recent.get())
     }
 
     pub fn key_by_name(&self, name: &str) -> Option<ClientKey> {
@@ -140,14 +158,15 @@ impl Producers {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Producer> {
-        self.by_key.values().map(Box::as_ref)
+        self.by_key.iter().map(|(_, producer)| &**producer)
     }
 
     pub fn keys_of(&self, session: hulse_model::SessionId) -> Vec<ClientKey> {
-        self.by_key
-            .range((session, 0)..=(session, u64::MAX))
-            .map(|(client_key, _)| *client_key)
-            .collect()
+        let first = self
+            .by_key
+            .partition_point(|((other, _), _)| *other < session);
+        let keys = self.by_key[first..].iter().map(|(key, _)| *key);
+        keys.take_while(|(other, _)| *other == session).collect()
     }
 
     pub fn insert(&mut self, producer: Producer) {
@@ -159,16 +178,19 @@ impl Producers {
             "producer name '{}' was assigned twice",
             producer.name
         );
-        let before = self.by_key.insert(client_key, Box::new(producer));
-        // Invariant: producer keys are unique, as checked at admission.
-        assert!(
-            before.is_none(),
-            "producer {client_key:?} was admitted twice"
-        );
+        let Err(index) = self.search(client_key) else {
+            // Invariant: producer keys are unique, as checked at admission.
+            panic!("producer {client_key:?} was admitted twice");
+        };
+        self.by_key.insert(index, (client_key, Box::new(producer)));
     }
 
     pub fn remove(&mut self, client_key: ClientKey) -> Option<Producer> {
-        let producer = self.by_key.remove(&client_key)?;
+        let index = self.search(client_key).ok()?;
+        let (_, producer) = self.by_key.remove(index);
+        if self.by_key.len() <= self.by_key.capacity() / 4 {
+            self.by_key.shrink_to_fit();
+        }
         self.by_name.remove(&producer.name);
         for append in self
             .pending_appends
@@ -196,8 +218,7 @@ impl Producers {
         );
         for (name, client_key) in self.by_name.iter() {
             assert!(
-                self.by_key
-                    .get(client_key)
+                self.get(*client_key)
                     .is_some_and(|producer| producer.name == *name),
                 "'{name}' has no producer"
             );
@@ -209,7 +230,7 @@ impl Producers {
             "pending bytes: counted {}, actual {bytes}",
             self.pending_bytes
         );
-        for producer in self.by_key.values() {
+        for producer in self.iter() {
             let client_key = Some(producer.client_key);
             let pending = self
                 .pending_appends
@@ -237,13 +258,13 @@ impl Producers {
         assert!(
             self.throttled
                 .iter()
-                .all(|throttled| self.by_key.contains_key(&throttled.client_key)),
+                .all(|throttled| self.get(throttled.client_key).is_some()),
             "a throttled publish has no producer"
         );
         if let Some(client_key) = self.exclusive.client_key() {
             // Invariant: the exclusive producer is the only connected producer.
             assert!(
-                self.by_key.len() == 1 && self.by_key.contains_key(&client_key),
+                self.by_key.len() == 1 && self.get(client_key).is_some(),
                 "{client_key:?} has exclusive access, but {} producers are connected",
                 self.by_key.len()
             );

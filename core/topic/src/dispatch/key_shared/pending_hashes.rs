@@ -1,38 +1,13 @@
 //! Tracks which consumer has unacknowledged messages for each hash. With key ordering there is at
 //! most one: a reassigned hash drains first (PIP-379).
 
+use super::by_hash::{self, ByHash};
 use crate::context::ClientKey;
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
 
-/// Hashes with unacknowledged entries. Bounded by the size of the hash space.
+/// Hashes with unacknowledged entries.
 #[derive(Debug, Default)]
 pub(crate) struct PendingHashes {
-    by_hash: HashMap<u16, PendingHash, BuildHasherDefault<FibonacciHasher>>,
-}
-
-/// An empty map with a larger capacity is freed.
-const RETAINED_CAPACITY_MAX: usize = 1024;
-
-/// The keys are already hashes, and too few for an attacker to cause many collisions.
-#[derive(Debug, Default)]
-struct FibonacciHasher(u64);
-
-impl Hasher for FibonacciHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.write_u16(u16::from(*byte));
-        }
-    }
-
-    fn write_u16(&mut self, hash: u16) {
-        // Spreads neighbours, and fills the upper bits, which the map looks at first.
-        self.0 = (self.0 ^ u64::from(hash)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
+    by_hash: ByHash<PendingHash>,
 }
 
 /// The unacknowledged state of one hash.
@@ -88,11 +63,7 @@ impl PendingHashes {
         if pending.entries > 0 {
             return None;
         }
-        let pending = self.by_hash.remove(&hash);
-        if self.by_hash.is_empty() && self.by_hash.capacity() > RETAINED_CAPACITY_MAX {
-            self.by_hash = HashMap::default();
-        }
-        pending
+        by_hash::remove(&mut self.by_hash, hash)
     }
 
     pub fn count_blocked_attempt(&mut self, hash: u16) {

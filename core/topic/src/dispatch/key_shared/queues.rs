@@ -3,6 +3,7 @@
 //! When a consumer has permits, only the queues that it may receive from are examined. When many
 //! messages wait, only the first of each hash have rows, and the rest are kept in a [`PackedQueue`].
 
+use super::by_hash::{self, ByHash};
 use super::packed_queue::PackedQueue;
 use crate::TopicSettings;
 use crate::dispatch::consumers::Consumers;
@@ -42,6 +43,15 @@ struct Queued {
     is_in_backoff: bool,
 }
 
+/// The first message in the queue of a hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct First {
+    position: Position,
+    is_in_backoff: bool,
+    /// The index of the consumer under which [`KeyQueues::heads`] has it.
+    recipient: Option<u32>,
+}
+
 /// Bounded by the unacknowledged deliveries plus the look-ahead limit.
 #[derive(Debug, Default)]
 pub(in crate::dispatch) struct KeyQueues {
@@ -56,8 +66,8 @@ pub(in crate::dispatch) struct KeyQueues {
     unpacking: usize,
     /// The first message of each hash that can be delivered, by the index of its consumer.
     heads: BTreeMap<usize, BTreeSet<(Position, u16)>>,
-    /// The place of each hash in `heads`.
-    indexed: BTreeMap<u16, (usize, Position)>,
+    /// Every message asks for the first of its hash, which this answers without a search of `queued`.
+    firsts: ByHash<First>,
     /// The consumer that the last read ended with.
     last_served: usize,
     /// Beyond this many rows, further messages of the same hashes are packed.
@@ -97,12 +107,7 @@ impl KeyQueues {
 
     /// The first waiting message of a hash.
     pub fn first_of(&self, hash: u16) -> Option<Position> {
-        if self.queued.is_empty() {
-            return None;
-        }
-        self.rows(hash, Position::EARLIEST)
-            .next()
-            .map(|row| row.position)
+        self.firsts.get(&hash).map(|first| first.position)
     }
 
     /// The first message of a hash that is in backoff, and holds up those after it.
@@ -147,10 +152,50 @@ impl KeyQueues {
     /// Call [`Self::reassign`] afterwards, as after [`Self::remove`].
     pub fn insert(&mut self, hash: u16, position: Position, size: EntrySize, is_in_backoff: bool) {
         self.queued.insert((hash, position), (size, is_in_backoff));
+        if self.first_of(hash).is_none_or(|first| position <= first) {
+            let row = Queued {
+                position,
+                size,
+                is_in_backoff,
+            };
+            self.set_first(hash, Some(row));
+        }
     }
 
     pub fn remove(&mut self, hash: u16, position: Position) {
         self.queued.remove(&(hash, position));
+        if self.first_of(hash) == Some(position) {
+            let next = self.rows(hash, position).next();
+            self.set_first(hash, next);
+        }
+    }
+
+    /// Replaces the first message of a hash. No consumer has the new one before [`Self::reassign`].
+    fn set_first(&mut self, hash: u16, row: Option<Queued>) {
+        let old = match row {
+            Some(row) => {
+                let first = First {
+                    position: row.position,
+                    is_in_backoff: row.is_in_backoff,
+                    recipient: None,
+                };
+                self.firsts.insert(hash, first)
+            }
+            None => by_hash::remove(&mut self.firsts, hash),
+        };
+        if let Some(old) = old {
+            self.remove_head(hash, old);
+        }
+    }
+
+    fn remove_head(&mut self, hash: u16, first: First) {
+        if let Some(at) = first.recipient.map(|at| at as usize)
+            && let Some(heads) = self.heads.get_mut(&at)
+            && heads.remove(&(first.position, hash))
+            && heads.is_empty()
+        {
+            self.heads.remove(&at);
+        }
     }
 
     /// Returns false if the message needs a row.
@@ -216,27 +261,21 @@ impl KeyQueues {
 
     /// Indexes the first message of a hash under the consumer that may receive it now.
     pub fn reassign(&mut self, hash: u16, recipient: Option<usize>) {
-        let first = self
-            .rows(hash, Position::EARLIEST)
-            .next()
-            .filter(|row| !row.is_in_backoff);
-        let new = recipient.zip(first.map(|row| row.position));
-        let old = match new {
-            Some(new) => self.indexed.insert(hash, new),
-            None => self.indexed.remove(&hash),
+        let Some(first) = self.firsts.get_mut(&hash) else {
+            return;
         };
-        if old == new {
+        let old = *first;
+        let recipient = recipient.filter(|_| !first.is_in_backoff);
+        first.recipient = recipient.map(|at| at as u32);
+        if *first == old {
             return;
         }
-        if let Some((at, position)) = new {
-            self.heads.entry(at).or_default().insert((position, hash));
-        }
-        if let Some((at, position)) = old
-            && let Some(heads) = self.heads.get_mut(&at)
-            && heads.remove(&(position, hash))
-            && heads.is_empty()
-        {
-            self.heads.remove(&at);
+        self.remove_head(hash, old);
+        if let Some(at) = recipient {
+            self.heads
+                .entry(at)
+                .or_default()
+                .insert((old.position, hash));
         }
     }
 
@@ -322,14 +361,14 @@ impl KeyQueues {
             self.queued.keys().eq(&expected),
             "the queues of keys do not match the table"
         );
-        let mut rebuilt = KeyQueues {
-            queued: self.queued.clone(),
-            ..KeyQueues::default()
-        };
+        let mut rebuilt = KeyQueues::default();
+        for (&(hash, position), &(size, is_in_backoff)) in &self.queued {
+            rebuilt.insert(hash, position, size, is_in_backoff);
+        }
         rebuilt.reassign_all(recipient);
         // Invariant: each hash is indexed under its recipient.
         assert!(
-            rebuilt.heads == self.heads,
+            rebuilt.heads == self.heads && rebuilt.firsts == self.firsts,
             "messages wait for the wrong consumer"
         );
         let is_led = |(hash, packed): (&u16, &PackedQueue)| {
