@@ -230,21 +230,12 @@ impl Samples {
             return;
         }
         let label_set = self.label_sets.all.len() - 1;
-        if !self.columns.contains_key(&(name, extra_label)) {
-            let mut parts = self.columns.range((name, None)..);
-            if parts.next().is_none_or(|((next, _), _)| *next != name) {
-                write_type(name, kind, &mut self.length);
-            }
+        match self.columns.get_mut(&(name, extra_label)) {
+            Some(column) => column.push(label_set, value),
+            None => self
+                .add_column(name, extra_label, kind)
+                .push(label_set, value),
         }
-        let column = self
-            .columns
-            .entry((name, extra_label))
-            .or_insert_with(|| Column {
-                kind,
-                numbers: VarintVec::default(),
-                last_label_set: 0,
-            });
-        column.push(label_set, value);
         write_sample(
             &self.label_sets,
             (name, extra_label),
@@ -252,6 +243,23 @@ impl Samples {
             value,
             &mut self.length,
         );
+    }
+
+    fn add_column(
+        &mut self,
+        name: &'static str,
+        extra_label: ExtraLabel,
+        kind: MetricType,
+    ) -> &mut Column {
+        let mut parts = self.columns.range((name, None)..);
+        if parts.next().is_none_or(|((next, _), _)| *next != name) {
+            write_type(name, kind, &mut self.length);
+        }
+        self.columns.entry((name, extra_label)).or_insert(Column {
+            kind,
+            numbers: VarintVec::default(),
+            last_label_set: 0,
+        })
     }
 
     /// The labels shared by all samples, without braces.
@@ -354,8 +362,7 @@ pub fn write_label(label: &str, text: &str, into: &mut impl fmt::Write) -> fmt::
 }
 
 fn escape(text: &str, into: &mut impl fmt::Write) -> fmt::Result {
-    let is_special = |byte| matches!(byte, b'\\' | b'"' | b'\n');
-    if !text.bytes().any(is_special) {
+    if memchr::memchr3(b'\\', b'"', b'\n', text.as_bytes()).is_none() {
         return into.write_str(text);
     }
     text.chars().try_for_each(|char| match char {
