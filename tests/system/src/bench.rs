@@ -1,6 +1,7 @@
 //! `cargo xtask bench`. [`runner`] has the rounds and the table, [`monitor`] the CPU time and memory,
 //! and [`syncs`] the check that both sides of a comparison sync.
 
+mod bare_relay;
 mod bookie;
 mod chunks;
 mod client;

@@ -9,6 +9,7 @@
 //! `hulse bench` writes as much as the disk takes, so the topics are deleted after each load, and the
 //! next load starts when their space is free.
 
+use super::bare_relay::BareRelay;
 use super::monitor::{self, Monitor};
 use super::runner::{self, Round, WARM_UP};
 use super::suspend::SuspendGuard;
@@ -32,6 +33,10 @@ use xtask::workspace::Workspace;
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
 const SIDES: [&str; 3] = ["Apache Pulsar", "Hulse", "Second Hulse"];
+const HULSE_SIDE: usize = 1;
+
+/// The end of the names of the rows with the CPU time per message.
+const CPU_ROW: &str = ", broker CPU";
 
 /// What Pulsar may keep on disk between loads. Its open journal and entry log take up to 3 GiB.
 const PULSAR_KEPT_MIB: u64 = 8192;
@@ -71,6 +76,9 @@ pub struct Options {
     /// Another build of Hulse, which takes its own turns and gets its own column.
     #[arg(long, value_name = "BINARY")]
     second_hulse: Option<PathBuf>,
+    /// Also run `pulsar-perf` against a relay that only parses, checksums, syncs and forwards.
+    #[arg(long, conflicts_with = "secure")]
+    floor: bool,
     /// Connect with TLS and a token, and enable authorization.
     #[arg(long)]
     secure: bool,
@@ -109,6 +117,8 @@ struct Target<'a> {
     data: PathBuf,
     kept_mib: u64,
     secrets: Option<&'a Secrets>,
+    /// Set if this is the bare relay, which has no admin API.
+    relay: Option<&'a BareRelay>,
 }
 
 impl<'a> Target<'a> {
@@ -120,7 +130,27 @@ impl<'a> Target<'a> {
             data,
             kept_mib,
             secrets: None,
+            relay: None,
         }
+    }
+
+    fn of_relay(relay: &'a BareRelay, data: PathBuf) -> Self {
+        let url = format!("pulsar://{}", relay.address());
+        let endpoints = Endpoints::new(&url, relay.address());
+        Target {
+            relay: Some(relay),
+            ..Target::new(endpoints, relay.pid(), data, 0)
+        }
+    }
+
+    /// Creates a topic with the subscription `s`, because messages without one need not be retained.
+    fn create_topic(&self, topic_path: &str) -> Result<()> {
+        if self.relay.is_none() {
+            self.call("PUT", topic_path, "")?;
+            let subscription = format!("{topic_path}/subscription/s");
+            self.call("PUT", &subscription, "\"earliest\"")?;
+        }
+        Ok(())
     }
 
     fn secure(&mut self, secrets: &'a Secrets, [binary, web]: [u16; 2]) -> Result<()> {
@@ -144,6 +174,9 @@ impl<'a> Target<'a> {
 
     /// The messages that a topic has received plus those that it has delivered.
     fn count_messages(&self, topic_path: &str) -> Result<u64> {
+        if let Some(relay) = self.relay {
+            return relay.count_messages();
+        }
         let stats = self.call("GET", &format!("{topic_path}/stats"), "")?;
         let counter = |name: &str| {
             let count = stats[name].as_u64();
@@ -156,6 +189,9 @@ impl<'a> Target<'a> {
     fn finish_load(&self, round: &mut Round<'_>) -> Result<()> {
         let peak = monitor::memory_mib(self.pid, "VmHWM:")?;
         round.add_with(runner::highest, "peak memory", peak, "MiB");
+        if self.relay.is_some() {
+            return Ok(());
+        }
         // The broker may delete an inactive topic at the same time.
         eventually(|| {
             let topics = self.call("GET", "persistent/public/default", "")?;
@@ -176,6 +212,9 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
         return Ok(());
     }
     let tool = workspace.hulse()?;
+    let relay_data = workspace.scratch("beside-relay")?;
+    let relay = (options.floor).then(|| BareRelay::start(workspace, &relay_data));
+    let relay = relay.transpose()?;
     report.step("Apache Pulsar and Hulse under the same clients", || {
         let secrets = options
             .secure
@@ -216,12 +255,17 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
             connection.extend(credentials.iter().flatten().map(String::as_str));
             syncs::verify_broker(SIDES[side], &[target.pid], &tool, &connection)?;
         }
+        let mut sides = SIDES[..targets.len()].to_vec();
+        if let Some(relay) = &relay {
+            sides.push("Bare relay");
+            targets.push(Target::of_relay(relay, relay_data));
+        }
         let pids = Vec::from_iter(targets.iter().map(|it| it.pid));
-        runner::compare(&SIDES[..pids.len()], |runner| {
+        runner::compare(&sides, |runner| {
             runner.alternate(WARM_UP..=options.rounds, |round| {
                 let _suspended = SuspendGuard::all_but(&pids, round.side)?;
                 let target = &targets[round.side];
-                if !options.perf_only {
+                if !options.perf_only && target.relay.is_none() {
                     bench(workspace, &tool, target, round)?;
                 }
                 let loads = match options.unbatched {
@@ -230,7 +274,13 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
                 };
                 (loads.iter())
                     .try_for_each(|it| perf(&pulsar, target, *it, options.messages, round))
-            })
+            })?;
+            if options.floor {
+                for (name, ratio) in runner.ratios(CPU_ROW, HULSE_SIDE, sides.len() - 1) {
+                    println!("{name}: Hulse takes {ratio:.2} times the bare relay's");
+                }
+            }
+            Ok(())
         })
     });
     Ok(())
@@ -247,14 +297,8 @@ fn perf(
 ) -> Result<()> {
     let name = format!("{load:?}").to_lowercase();
     let topic = format!("persistent://public/default/{name}-{}", round.number);
-    // Subscribe first, because messages without a subscription need not be retained.
     let path = topic.replace("://", "/");
-    for (path, body) in [
-        (path.clone(), ""),
-        (format!("{path}/subscription/s"), "\"earliest\""),
-    ] {
-        target.call("PUT", &path, body)?;
-    }
+    target.create_topic(&path)?;
     let produce = "produce -r 10000000 -s 1024 -n 4 -c 4 -o 10000";
     let consume = (
         "consume + ack",
@@ -317,7 +361,7 @@ fn perf(
         };
         add("", rate, "messages/s");
         let each = usage.micros_each(counted);
-        add(", broker CPU", each, "µs/message");
+        add(CPU_ROW, each, "µs/message");
         let excess = (counted - messages) as f64 / messages as f64;
         add(", messages beyond those asked for", excess * 100.0, "%");
         add(", both cores busy", usage.busy * 100.0, "%");

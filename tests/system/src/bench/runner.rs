@@ -103,6 +103,14 @@ impl Runner {
         Ok(())
     }
 
+    /// For each row whose name ends in `suffix`: the name, and the figure of `side` over that of `other`.
+    pub fn ratios(&self, suffix: &str, side: usize, other: usize) -> Vec<(&str, f64)> {
+        let rows = self.rows.iter().filter(|row| row.name.ends_with(suffix));
+        let figure = |row: &Row, side: usize| (row.summarize)(&row.values[side]);
+        rows.map(|row| (row.name.as_str(), figure(row, side) / figure(row, other)))
+            .collect()
+    }
+
     /// A Markdown table in which a ratio follows each side that is no baseline.
     fn table(&self) -> String {
         let mut header = vec!["what"];
