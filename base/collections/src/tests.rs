@@ -20,6 +20,8 @@ proptest! {
             }
             assert_eq!((ours.len(), ours.is_empty()), (model.len(), model.is_empty()));
             assert_eq!(ours.first_key_value(), model.first_key_value());
+            assert_eq!(ours.last_key_value(), model.last_key_value());
+            assert_eq!(ours.last_mut(), model.values_mut().next_back());
             assert!(ours.iter().eq(&model));
             assert!(ours.values_mut().eq(model.values_mut()));
             for key in 0..5 {

@@ -30,6 +30,7 @@ pub struct Fixture {
     queue: VecDeque<PendingInput>,
 }
 
+#[expect(clippy::large_enum_variant, reason = "the queue is short")]
 enum PendingInput {
     Client(ClientInput),
     Session(SessionInput),
