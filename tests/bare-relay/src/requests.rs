@@ -2,6 +2,7 @@
 
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
+use hulse_pulsar_wire::proto::command_partitioned_topic_metadata_response::LookupType as PartitionsResult;
 use hulse_pulsar_wire::proto::{
     CommandConnected, CommandLookupTopicResponse, CommandPartitionedTopicMetadataResponse,
     CommandPong, CommandProducerSuccess, CommandSuccess,
@@ -26,6 +27,7 @@ pub fn respond(command: &Cmd, url: &str) -> Option<Cmd> {
             Cmd::PartitionMetadataResponse(CommandPartitionedTopicMetadataResponse {
                 request_id: request.request_id,
                 partitions: Some(0),
+                response: Some(PartitionsResult::Success as i32),
                 ..CommandPartitionedTopicMetadataResponse::default()
             })
         }
