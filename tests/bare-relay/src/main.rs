@@ -1,8 +1,8 @@
 //! The floor for a broker's CPU time: one thread that parses frames, verifies checksums, syncs and forwards.
 //! It serves one topic with one subscription at a time, drops every ack, and cannot be restarted.
 //!
-//! `hulse-bare-relay DIRECTORY PORT COUNT_PORT` listens on loopback. Whoever connects to the second port is
-//! sent the number of messages received plus those delivered.
+//! `hulse-bare-relay DIRECTORY PORT COUNT_PORT` listens on loopback. A connection to `COUNT_PORT` gets
+//! the number of messages received plus those delivered.
 
 mod connection;
 mod log;

@@ -66,7 +66,7 @@ pub(in crate::dispatch) struct KeyQueues {
     unpacking: usize,
     /// The first message of each hash that can be delivered, by the index of its consumer.
     heads: BTreeMap<usize, BTreeSet<(Position, u16)>>,
-    /// Every message asks for the first of its hash, which this answers without a search of `queued`.
+    /// The first of each hash in `queued`. Dispatch needs it for every message, and a tree search is slow.
     firsts: ByHash<First>,
     /// The consumer that the last read ended with.
     last_served: usize,
@@ -265,7 +265,7 @@ impl KeyQueues {
             return;
         };
         let old = *first;
-        let recipient = recipient.filter(|_| !first.is_in_backoff);
+        let recipient = if first.is_in_backoff { None } else { recipient };
         first.recipient = recipient.map(|at| at as u32);
         if *first == old {
             return;
