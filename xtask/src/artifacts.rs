@@ -1,5 +1,6 @@
 //! The test executables of a build. Running them directly needs no lock on the target directory.
 
+use crate::repetitions::Repetitions;
 use crate::run::{LONG_TIMEOUT, at_low_priority, run_checked};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -70,20 +71,22 @@ impl Artifacts {
     }
 
     /// Runs the tests that are not ignored, except those of [`Self::run_without_io`].
-    pub fn run_with_io(&self, environment: &[(&str, &str)]) -> Result<()> {
-        let programs = self.tests.iter().filter(|it| it.may_do_io());
-        run_each(programs.map(|it| (it, it.command())).collect(), environment)
+    pub fn run_with_io(&self, repetitions: &Repetitions) -> Result<()> {
+        let mut runs = Vec::new();
+        for program in self.tests.iter().filter(|it| it.may_do_io()) {
+            runs.push((program, program.command_for(repetitions)?));
+        }
+        run_each(runs, repetitions.environment)
     }
 
     /// Runs the tests of the core and the simulator at a low priority. They have no timeouts.
-    pub fn run_without_io(&self) -> Result<()> {
-        let programs = self.tests.iter().filter(|it| !it.may_do_io());
-        run_each(
-            programs
-                .map(|it| (it, at_low_priority(&it.command())))
-                .collect(),
-            &[],
-        )
+    pub fn run_without_io(&self, repetitions: &Repetitions) -> Result<()> {
+        let mut runs = Vec::new();
+        for program in self.tests.iter().filter(|it| !it.may_do_io()) {
+            let command = program.command_for(repetitions)?;
+            runs.push((program, at_low_priority(&command)));
+        }
+        run_each(runs, repetitions.environment)
     }
 
     /// Runs the selected tests. Fails if there are none.
@@ -123,7 +126,7 @@ fn run_each(runs: Vec<(&TestProgram, Command)>, environment: &[(&str, &str)]) ->
     ensure!(!runs.is_empty(), "the build has no tests");
     let mut failed = Vec::new();
     for (program, mut command) in runs {
-        let name = format!("{} ({})", program.package, program.target);
+        let name = program.name();
         println!("Running {name}");
         command.envs(environment.iter().copied());
         let mut child = command.stdout(Stdio::piped()).spawn()?;
@@ -174,6 +177,10 @@ impl TestProgram {
         })
     }
 
+    fn name(&self) -> String {
+        format!("{} ({})", self.package, self.target)
+    }
+
     fn may_do_io(&self) -> bool {
         !self
             .folder
@@ -188,6 +195,27 @@ impl TestProgram {
             .current_dir(&self.folder)
             .env("CARGO_MANIFEST_DIR", &self.folder);
         command
+    }
+
+    /// The same, without the tests that `repetitions` leaves out. Fails if one of those does not exist.
+    fn command_for(&self, repetitions: &Repetitions) -> Result<Command> {
+        let mut command = self.command();
+        let left_out = repetitions.left_out_of(&self.name());
+        if left_out.is_empty() {
+            return Ok(command);
+        }
+        let list = run_checked(self.command().arg("--list"), LONG_TIMEOUT)?;
+        command.arg("--exact");
+        for test in left_out {
+            ensure!(
+                list.lines().any(|line| line == format!("{test}: test")),
+                "{} has no test {test}; correct xtask/src/repetitions.rs",
+                self.name()
+            );
+            println!("Left to --all: {} {test}", self.name());
+            command.args(["--skip", test]);
+        }
+        Ok(command)
     }
 
     /// Names each test, because a filter would match the module's name anywhere.

@@ -23,7 +23,7 @@ pub struct Arguments {
     /// For `test`: the counts and parts of the long tier.
     #[arg(long, global = true)]
     long: bool,
-    /// For `test`: a release build instead of the test build, as the whole long tier does.
+    /// For `test` and `sim`: an optimized build instead of the test build, as the whole long tier does.
     #[arg(long, global = true)]
     release: bool,
     /// Uses the test build where the default is a release build.
@@ -138,6 +138,11 @@ impl Arguments {
             Task::Test { words } => !(self.release || self.long && words.is_empty()),
             _ => false,
         }
+    }
+
+    /// Whether the simulator gets a build of its own, which pays off after some thousand seeds.
+    pub fn optimizes_simulator(&self) -> bool {
+        (self.release || self.long) && !self.test_build
     }
 }
 

@@ -13,6 +13,7 @@ pub mod dist;
 pub mod generate;
 pub mod mutants;
 pub mod prepare;
+pub mod repetitions;
 pub mod report;
 pub mod run;
 pub mod simulator;

@@ -38,34 +38,35 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
     );
 }
 
-/// Runs a tier's seeds.
-pub fn search(workspace: &Workspace, long: bool, report: &mut Report) {
-    if long {
-        let strict = [
-            "run",
-            "--seeds",
-            "5000",
-            "--coverage",
-            "--min-held",
-            "90",
-            "--expect",
-            EXPECTED,
-        ];
-        step(workspace, &strict, report);
-        // Few of those seeds discard messages.
-        for (first, switches) in [
-            ("10000", "ttl,quotas,skip,seek-by-time"),
-            ("20000", "subscription-deletion,topic-deletion"),
-            ("30000", "namespace-deletion,termination"),
-        ] {
-            step(
-                workspace,
-                &["run", "--seeds", "500", "--from", first, "--with", switches],
-                report,
-            );
-        }
-    } else {
-        step(workspace, &["run", "--seeds", "60"], report);
+/// Runs the first seeds.
+pub fn search(workspace: &Workspace, seeds: u64, report: &mut Report) {
+    step(workspace, &["run", "--seeds", &seeds.to_string()], report);
+}
+
+/// Runs the seeds of the long tier.
+pub fn long_search(workspace: &Workspace, report: &mut Report) {
+    let strict = [
+        "run",
+        "--seeds",
+        "5000",
+        "--coverage",
+        "--min-held",
+        "90",
+        "--expect",
+        EXPECTED,
+    ];
+    step(workspace, &strict, report);
+    // Few of those seeds discard messages.
+    for (first, switches) in [
+        ("10000", "ttl,quotas,skip,seek-by-time"),
+        ("20000", "subscription-deletion,topic-deletion"),
+        ("30000", "namespace-deletion,termination"),
+    ] {
+        step(
+            workspace,
+            &["run", "--seeds", "500", "--from", first, "--with", switches],
+            report,
+        );
     }
 }
 
@@ -84,7 +85,7 @@ fn step(workspace: &Workspace, arguments: &[&str], report: &mut Report) {
         return report.skip(&name, "the simulator needs Linux");
     }
     report.step(&name, || {
-        let mut command = Command::new(workspace.program(PROGRAM)?);
+        let mut command = Command::new(workspace.simulator()?);
         run_shown(&mut at_low_priority(command.args(arguments)))
     });
 }

@@ -1,6 +1,7 @@
 //! `cargo xtask test`: the stages that start no server, and their order around those that do.
 
 use crate::cli::Selection;
+use crate::repetitions::Repetitions;
 use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
@@ -10,12 +11,16 @@ use clap::Subcommand;
 use std::time::Instant;
 
 /// A stage that is not in `tests/system`.
-#[derive(Subcommand)]
+#[derive(PartialEq, Subcommand)]
 pub enum Stage {
     /// The checks. With `--long`, every packaged crate is built too.
     Check,
     /// The tests and doc tests of all crates.
-    Rust,
+    Rust {
+        /// Runs one test of each kind: fewer seeds, and none of the slow tests that it names.
+        #[arg(long, conflicts_with = "long")]
+        quick: bool,
+    },
     /// Simulated power cuts.
     Cuts {
         /// Number of power cuts [default: 400, or 20000 with --long]
@@ -23,7 +28,11 @@ pub enum Stage {
         count: Option<u64>,
     },
     /// The simulator. `cargo xtask sim` selects seeds and switches.
-    Sim,
+    Sim {
+        /// Number of seeds.
+        #[arg(long, default_value_t = 60, conflicts_with = "long")]
+        seeds: u64,
+    },
     /// Enables one injected bug at a time and shows what detects it.
     Mutants {
         /// Only these, by the names in xtask/mutants.
@@ -47,6 +56,13 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
         own.contains(&"rust"),
         selection.long,
     );
+    let repetitions = if long {
+        &Repetitions::LONG
+    } else if stages.contains(&Stage::Rust { quick: true }) {
+        &Repetitions::QUICK
+    } else {
+        &Repetitions::USUAL
+    };
 
     // Clippy locks the target directory later, so everything that needs cargo comes first.
     let mut build = || {
@@ -72,7 +88,7 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
         report.record_time("waiting for downloads", finished);
         // A release build must not compete with tests that have timeouts.
         workspace.program("hulse")?;
-        workspace.program(simulator::PROGRAM)?;
+        workspace.simulator()?;
     } else {
         build()?;
     }
@@ -90,7 +106,7 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
     let simulate = |report: &mut Report| {
         if tests {
             report.step("the tests of the core and the simulator", || {
-                workspace.test_build()?.run_without_io()
+                workspace.test_build()?.run_without_io(repetitions)
             });
         }
         for stage in &stages {
@@ -99,16 +115,16 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
                     let count = count.unwrap_or(if long { 20_000 } else { 400 });
                     simulator::power_cuts(workspace, count, long, report);
                 }
-                Stage::Sim => simulator::search(workspace, long, report),
+                Stage::Sim { .. } if long => simulator::long_search(workspace, report),
+                Stage::Sim { seeds } => simulator::search(workspace, *seeds, report),
                 _ => {}
             }
         }
     };
     let test = |report: &mut Report| {
         if tests {
-            let seeds = [("HULSE_STAGING_SEEDS", if long { "100" } else { "2" })];
             report.step("the other crates' tests", || {
-                workspace.test_build()?.run_with_io(&seeds)
+                workspace.test_build()?.run_with_io(repetitions)
             });
         }
         if !with_servers.is_empty()

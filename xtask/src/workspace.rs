@@ -22,6 +22,7 @@ pub struct Workspace {
     pub target: PathBuf,
     /// Whether the stages run the programs of the test build instead of a release build.
     pub uses_test_build: bool,
+    optimizes_simulator: bool,
     /// The binary of `--hulse`.
     pub given_hulse: Option<PathBuf>,
     test_build: OnceLock<Result<Artifacts>>,
@@ -45,6 +46,7 @@ impl Workspace {
             root,
             target: PathBuf::from(target),
             uses_test_build: arguments.uses_test_build(),
+            optimizes_simulator: arguments.optimizes_simulator(),
             given_hulse: arguments
                 .hulse
                 .as_ref()
@@ -55,15 +57,18 @@ impl Workspace {
         })
     }
 
-    /// Every target of the workspace in the `dev` profile, built on the first call.
+    /// The programs, examples and tests of the workspace in the `dev` profile, built on the first call.
     pub fn test_build(&self) -> Result<&Artifacts> {
         let build = self
             .test_build
             .get_or_init(|| match std::env::var_os(TEST_BUILD_VARIABLE) {
                 Some(file) => Ok(Artifacts::parse(std::fs::read_to_string(file)?)),
                 None => {
-                    let all = ["build", "--locked", "--workspace", "--all-targets"];
-                    Artifacts::build(cargo().args(all).current_dir(&self.root))
+                    let mut build = cargo();
+                    build.args(["build", "--locked", "--workspace"]);
+                    // `--all-targets` would also compile each target without tests as a benchmark.
+                    build.args(["--bins", "--examples", "--tests"]);
+                    Artifacts::build(build.current_dir(&self.root))
                 }
             });
         build
@@ -76,20 +81,34 @@ impl Workspace {
         self.test_build.get()?.as_ref().ok()
     }
 
-    /// The program of a package of the same name, built on the first call. The simulator is never a
-    /// release build, because debug assertions and overflow checks are among its invariants.
+    /// The program of a package of the same name, built on the first call.
     pub fn program(&self, name: &str) -> Result<PathBuf> {
-        let is_simulator = name == simulator::PROGRAM;
-        if self.uses_test_build || is_simulator && self.finished_test_build().is_some() {
-            self.test_build()?;
-            return Ok(self.target.join("debug").join(name));
+        if self.uses_test_build {
+            return self.program_of_test_build(name);
         }
-        let (folder, option) = if is_simulator {
-            // With its test, the dependencies get the features of the test build, and are shared.
-            ("debug", "--test=it")
+        self.build_once(name, "--release", "release")
+    }
+
+    /// The simulator, built on the first call. It is never a release build, because debug assertions
+    /// and overflow checks are among its invariants.
+    pub fn simulator(&self) -> Result<PathBuf> {
+        if self.optimizes_simulator {
+            self.build_once(simulator::PROGRAM, "--profile=simulation", "simulation")
+        } else if self.uses_test_build {
+            self.program_of_test_build(simulator::PROGRAM)
         } else {
-            ("release", "--release")
-        };
+            // With its test, the dependencies get the features of the test build, and are shared.
+            self.build_once(simulator::PROGRAM, "--test=it", "debug")
+        }
+    }
+
+    fn program_of_test_build(&self, name: &str) -> Result<PathBuf> {
+        self.test_build()?;
+        Ok(self.target.join("debug").join(name))
+    }
+
+    /// `folder` is where cargo puts the programs that it builds with this option.
+    fn build_once(&self, name: &str, option: &str, folder: &str) -> Result<PathBuf> {
         let mut built = self.built.lock().unwrap_or_else(PoisonError::into_inner);
         if !built.contains(name) {
             run_cargo(self, &["build", "--locked", option, "--package", name], &[])?;

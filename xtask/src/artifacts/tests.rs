@@ -44,6 +44,23 @@ fn a_selection_without_tests_fails() {
 }
 
 #[test]
+fn a_test_that_is_left_out_must_exist() {
+    let command = |package, repetitions| {
+        let build = artifacts(&format!("path+file:///{package}#1.0.0"), true);
+        build.tests[0].command_for(repetitions)
+    };
+    let error = command("hulse-topic", &Repetitions::QUICK).unwrap_err();
+    assert!(error.to_string().contains("has no test"), "{error}");
+    for (package, repetitions) in [
+        ("hulse-topic", &Repetitions::USUAL),
+        ("hulse-topic", &Repetitions::LONG),
+        ("other", &Repetitions::QUICK),
+    ] {
+        assert_eq!(command(package, repetitions).unwrap().get_args().len(), 0);
+    }
+}
+
+#[test]
 fn the_account_of_failures_is_kept() {
     let output = "running 1 test\n\nfailures:\n\n---- a stdout ----\nno answer\n";
     let kept = "\n    failures:\n    ---- a stdout ----\n    no answer";

@@ -44,13 +44,13 @@ pub const STAGES: [(&str, &str); 37] = [
 
 /// The stages of `cargo xtask test` without `--all`, with their options. None starts Apache's servers.
 pub const DEFAULT_TIER: [(&str, &[&str]); 7] = [
-    ("rust", &[]),
-    ("cuts", &[]),
-    ("sim", &[]),
+    ("rust", &["--quick"]),
+    ("cuts", &["--count", "50"]),
+    ("sim", &["--seeds", "10"]),
     ("guests", &["--only", DEFAULT_CLIENT]),
-    ("kills", &[]),
+    ("kills", &["--count", "10"]),
     ("recovery", &["--only", "hulse"]),
-    ("takeover", &["--only", "fixtures"]),
+    ("takeover", &["--only", "fixtures", "--from", "5.0.1"]),
 ];
 
 /// The real client of the default tier. The kills need it too.

@@ -1,4 +1,5 @@
 use super::*;
+use crate::stages::Stage;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     Arguments::of(line.split(' ').map(str::to_owned))
@@ -72,5 +73,36 @@ fn stages_use_the_test_build_and_their_aliases_do_not() {
         "dist --test",
     ] {
         assert!(!parse(line).unwrap().uses_test_build(), "{line}");
+    }
+}
+
+#[test]
+fn only_the_default_tier_is_quick() {
+    let is_quick = |line| {
+        let arguments = parse(line).unwrap();
+        let Task::Test { words } = &arguments.task else {
+            panic!("{line} is no test");
+        };
+        let stage = Selection::new(words, &arguments).unwrap().parse("rust");
+        stage.is_ok_and(|stage: Stage| stage == Stage::Rust { quick: true })
+    };
+    assert!(is_quick("test") && is_quick("test rust --quick"));
+    assert!(!is_quick("test --all") && !is_quick("test --long") && !is_quick("test rust"));
+}
+
+#[test]
+fn long_searches_optimize_the_simulator() {
+    for (line, is_optimized) in [
+        ("test", false),
+        ("test --all", false),
+        ("sim --seeds 3", false),
+        ("sim --seeds 3 --release", true),
+        ("test --long", true),
+        ("test sim --long", true),
+        ("cuts", true),
+        ("cuts --test-build", false),
+    ] {
+        let arguments = parse(line).unwrap();
+        assert_eq!(arguments.optimizes_simulator(), is_optimized, "{line}");
     }
 }
