@@ -6,11 +6,11 @@
 //! metric would cost shard time and sample each metric at a different instant.
 
 use super::namespaces::NamespaceSums;
-use super::text::{Length, MetricsText, write_sample, write_type};
+use super::text::{Length, MetricsText};
 use super::varint_vec::VarintVec;
 use hulse_model::TopicName;
 use std::collections::BTreeMap;
-use std::fmt::{self, Display};
+use std::fmt::{self, Display, Write};
 use std::ops::Range;
 
 /// The Prometheus metric type.
@@ -58,7 +58,7 @@ pub struct Column {
 /// The label sets of a scrape, in insertion order.
 pub struct LabelSets {
     /// The escaped cluster name.
-    pub cluster: String,
+    cluster: String,
     has_partition_label: bool,
     all: Vec<LabelSet>,
     /// Rendered labels, concatenated.
@@ -77,8 +77,7 @@ impl Samples {
     /// Creates an empty collection, with the broker as the current scope.
     pub fn new(cluster: &str) -> Samples {
         let mut escaped = String::new();
-        // Writing to a string cannot fail.
-        let _ = escape(cluster, &mut escaped);
+        escape(cluster, &mut escaped);
         let mut samples = Samples {
             label_sets: LabelSets {
                 cluster: escaped,
@@ -236,13 +235,8 @@ impl Samples {
                 .add_column(name, extra_label, kind)
                 .push(label_set, value),
         }
-        write_sample(
-            &self.label_sets,
-            (name, extra_label),
-            label_set,
-            value,
-            &mut self.length,
-        );
+        self.length
+            .add_sample(&self.label_sets, (name, extra_label), label_set, value);
     }
 
     fn add_column(
@@ -253,7 +247,7 @@ impl Samples {
     ) -> &mut Column {
         let mut parts = self.columns.range((name, None)..);
         if parts.next().is_none_or(|((next, _), _)| *next != name) {
-            write_type(name, kind, &mut self.length);
+            self.length.add_type(name, kind);
         }
         self.columns.entry((name, extra_label)).or_insert(Column {
             kind,
@@ -314,7 +308,7 @@ impl LabelSets {
     fn add(&mut self, topic: Option<TopicName>, more: &[(&str, &str)]) {
         let begin = self.labels.len() as u32;
         for (label, text) in more {
-            let _ = write_label(label, text, &mut self.labels);
+            write_label(label, text, &mut self.labels);
         }
         let mut more_labels = begin..self.labels.len() as u32;
         // Many topics use the same subscription name.
@@ -333,44 +327,50 @@ impl LabelSets {
         labels.unwrap_or_default()
     }
 
-    /// Writes a label set, with a comma before each label.
-    pub fn write_labels(&self, label_set: usize, into: &mut impl fmt::Write) -> fmt::Result {
+    /// Writes the opening brace, the cluster and a label set.
+    pub fn write_labels(&self, label_set: usize, into: &mut String) {
+        into.push_str("{cluster=\"");
+        into.push_str(&self.cluster);
+        into.push('"');
         let Some(label_set) = self.all.get(label_set) else {
-            return Ok(());
+            return;
         };
         if let Some(topic) = &label_set.topic {
-            write_label("namespace", topic.namespace().as_str(), into)?;
+            write_label("namespace", topic.namespace().as_str(), into);
             if self.has_partition_label {
-                write_label("topic", topic.base(), into)?;
+                write_label("topic", topic.base(), into);
                 let partition = topic.partition().map_or(-1, i64::from);
-                write!(into, ",partition=\"{partition}\"")?;
+                // Writing to a `String` cannot fail.
+                let _ = write!(into, ",partition=\"{partition}\"");
             } else {
-                write_label("topic", topic.as_str(), into)?;
+                write_label("topic", topic.as_str(), into);
             }
         }
-        into.write_str(self.labels_at(&label_set.more_labels))
+        into.push_str(self.labels_at(&label_set.more_labels));
     }
 }
 
 /// Writes a comma and one label.
-pub fn write_label(label: &str, text: &str, into: &mut impl fmt::Write) -> fmt::Result {
-    into.write_str(",")?;
-    into.write_str(label)?;
-    into.write_str("=\"")?;
-    escape(text, into)?;
-    into.write_str("\"")
+pub fn write_label(label: &str, text: &str, into: &mut String) {
+    into.push(',');
+    into.push_str(label);
+    into.push_str("=\"");
+    escape(text, into);
+    into.push('"');
 }
 
-fn escape(text: &str, into: &mut impl fmt::Write) -> fmt::Result {
+fn escape(text: &str, into: &mut String) {
     if memchr::memchr3(b'\\', b'"', b'\n', text.as_bytes()).is_none() {
-        return into.write_str(text);
+        return into.push_str(text);
     }
-    text.chars().try_for_each(|char| match char {
-        '\\' => into.write_str("\\\\"),
-        '"' => into.write_str("\\\""),
-        '\n' => into.write_str("\\n"),
-        other => into.write_char(other),
-    })
+    for character in text.chars() {
+        match character {
+            '\\' => into.push_str("\\\\"),
+            '"' => into.push_str("\\\""),
+            '\n' => into.push_str("\\n"),
+            other => into.push(other),
+        }
+    }
 }
 
 impl Display for Value {

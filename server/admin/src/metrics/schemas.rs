@@ -35,7 +35,7 @@ pub fn write_schema_metrics(
     }
     let labeled = namespaces.iter().map(|(namespace, metrics)| {
         let mut labels = common_labels.to_owned();
-        let _ = write_label("namespace", namespace.as_str(), &mut labels);
+        write_label("namespace", namespace.as_str(), &mut labels);
         (labels, metrics)
     });
     let labeled: Vec<(String, &NamespaceMetrics)> = labeled.collect();

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use http_body::{Frame, SizeHint};
 use std::collections::{BTreeMap, btree_map};
 use std::convert::Infallible;
-use std::fmt::{self, Write};
+use std::fmt::Write;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -17,9 +17,15 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// Extra capacity for a chunk's last line.
 const LINE_BYTES: usize = 1024;
 
-/// A writer that only counts bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Length(u64);
+/// Adds up the length of the text while its samples are collected.
+#[derive(Default)]
+pub struct Length {
+    bytes: usize,
+    /// The label set that was measured last. Consecutive samples share one.
+    label_set: Option<usize>,
+    label_bytes: usize,
+    scratch: String,
+}
 
 /// The streaming body of a metrics response.
 pub struct MetricsText {
@@ -54,7 +60,7 @@ impl MetricsText {
             label_sets,
             columns: columns.into_iter(),
             current: None,
-            remaining_bytes: length.0 + trailer.len() as u64,
+            remaining_bytes: (length.bytes + trailer.len()) as u64,
             trailer: Some(trailer),
             _grant: None,
         }
@@ -136,41 +142,67 @@ impl http_body::Body for MetricsText {
     }
 }
 
+impl Length {
+    /// Adds what [`write_type`] writes.
+    pub fn add_type(&mut self, name: &str, kind: MetricType) {
+        self.bytes += self.measure(|text| write_type(name, kind, text));
+    }
+
+    /// Adds what [`write_sample`] writes.
+    pub fn add_sample(
+        &mut self,
+        label_sets: &LabelSets,
+        (name, extra_label): (&str, ExtraLabel),
+        label_set: usize,
+        value: Value,
+    ) {
+        if self.label_set != Some(label_set) {
+            self.label_set = Some(label_set);
+            self.label_bytes = self.measure(|text| label_sets.write_labels(label_set, text));
+        }
+        let ending_bytes = self.measure(|text| write_ending(extra_label, value, text));
+        self.bytes += name.len() + self.label_bytes + ending_bytes;
+    }
+
+    fn measure(&mut self, write: impl FnOnce(&mut String)) -> usize {
+        self.scratch.clear();
+        write(&mut self.scratch);
+        self.scratch.len()
+    }
+}
+
 /// Writes a metric's `# TYPE` line.
-pub fn write_type(name: &str, kind: MetricType, into: &mut impl Write) {
+fn write_type(name: &str, kind: MetricType, into: &mut String) {
     let kind = match kind {
         MetricType::Gauge => "gauge",
         MetricType::Counter => "counter",
     };
-    // Writing to a `String` or `Length` cannot fail.
-    let _ = writeln!(into, "# TYPE {name} {kind}");
+    into.extend(["# TYPE ", name, " ", kind, "\n"]);
 }
 
 /// Writes one sample line.
-pub fn write_sample(
+fn write_sample(
     label_sets: &LabelSets,
     (name, extra_label): (&str, ExtraLabel),
     label_set: usize,
     value: Value,
-    into: &mut impl Write,
+    into: &mut String,
 ) {
-    let mut write = || -> fmt::Result {
-        into.write_str(name)?;
-        into.write_str("{cluster=\"")?;
-        into.write_str(&label_sets.cluster)?;
-        into.write_str("\"")?;
-        label_sets.write_labels(label_set, into)?;
-        if let Some((label, text)) = extra_label {
-            write_label(label, text, into)?;
-        }
-        writeln!(into, "}} {value}")
-    };
-    let _ = write();
+    into.push_str(name);
+    label_sets.write_labels(label_set, into);
+    write_ending(extra_label, value, into);
 }
 
-impl Write for Length {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0 += text.len() as u64;
-        Ok(())
+/// Writes the part of a sample line that follows its label set.
+fn write_ending(extra_label: ExtraLabel, value: Value, into: &mut String) {
+    if let Some((label, text)) = extra_label {
+        write_label(label, text, into);
+    }
+    if value == Value::Integer(0) {
+        // Most samples are 0, and formatting costs more than the rest of the line.
+        into.push_str("} 0\n");
+    } else {
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(into, "}} {value}");
     }
 }

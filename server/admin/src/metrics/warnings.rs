@@ -17,8 +17,8 @@ pub fn write(broker: &BrokerFacade, common_labels: &str, text: &mut String) {
     }
     for ((namespace, code), count) in counts {
         let mut labels = common_labels.to_owned();
-        let _ = write_label("namespace", namespace.as_str(), &mut labels);
-        let _ = write_label("code", code.name(), &mut labels);
+        write_label("namespace", namespace.as_str(), &mut labels);
+        write_label("code", code.name(), &mut labels);
         text.push_str(&format!("hulse_warnings{{{labels}}} {count}\n"));
     }
 }
