@@ -15,6 +15,8 @@ use crate::support::{admin, eventually};
 use anyhow::{Context, Result, ensure};
 use client::{Client, Connected};
 use hulse_test_servers::{Broker, Metadata, Server, free_port, wait_until_every};
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use xtask::report::Report;
@@ -259,14 +261,13 @@ fn metrics(workspace: &Workspace, hulse: &Path, topics: u64) -> Result<()> {
     let scrape = |level: &str, (url, http, pid): (&str, &str, u32), round: &mut Round<'_>| {
         let _connection = Client::connect(url)?.use_topics(topics)?;
         let (before, started) = (memory_mib(pid, "VmHWM:")?, Instant::now());
-        let (status, text) = admin::get(http, "/metrics/")?;
-        ensure!(status == 200, "/metrics/ answered {status}");
+        let bytes = discard_metrics(http)?;
         round.add(
             &format!("{level}: scrape"),
             started.elapsed().as_secs_f64(),
             "s",
         );
-        round.add(&format!("{level}: size"), text.len() as f64 / 1e6, "MB");
+        round.add(&format!("{level}: size"), bytes as f64 / 1e6, "MB");
         let growth = memory_mib(pid, "VmHWM:")? - before;
         round.add(
             &format!("{level}: growth of the peak memory"),
@@ -294,4 +295,22 @@ fn metrics(workspace: &Workspace, hulse: &Path, topics: u64) -> Result<()> {
         }
         workspace.scratch("many-topics").map(drop)
     })
+}
+
+/// Returns the size of a scrape. Keeping its text would take this program longer than the broker needs.
+fn discard_metrics(http: &str) -> Result<u64> {
+    let address = http.trim_start_matches("http://");
+    let mut socket = TcpStream::connect(address)?;
+    socket.set_read_timeout(Some(Duration::from_secs(60)))?;
+    socket.write_all(format!("GET /metrics/ HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+    let mut response = BufReader::with_capacity(1 << 20, socket);
+    let mut head = (&mut response).lines();
+    let status = head.next().context("/metrics/ did not answer")??;
+    ensure!(status.contains(" 200 "), "/metrics/ answered {status}");
+    for header in head {
+        if header?.is_empty() {
+            break;
+        }
+    }
+    Ok(io::copy(&mut response, &mut io::sink())?)
 }
