@@ -18,7 +18,6 @@ use hulse_pulsar_wire::proto::{
 use hulse_sim_io::SimRng;
 
 const TOPIC: &str = "persistent://public/default/t";
-const RECEIVER_QUEUE_SIZE: u64 = 1000;
 
 /// The id of each consumer on its own connection.
 const CONSUMER_ID: u64 = 0;
@@ -84,7 +83,7 @@ impl Clients {
         }
         broker.serve(Meter(None), meter::PUBLISHING);
         for connection in self.consumer_connections() {
-            grant(broker, connection, RECEIVER_QUEUE_SIZE);
+            grant(broker, connection, self.load.receiver_queue_size);
         }
         broker.serve(Meter(None), meter::PUBLISHING);
     }

@@ -32,7 +32,7 @@ const SMALLEST_PART: f64 = 0.05;
 /// Options of `cargo xtask test counts`.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Only this load: telemetry, unbatched or batched.
+    /// Only this load: telemetry, lagging, unbatched or batched.
     #[arg(long)]
     load: Option<String>,
     /// Only this step, such as all or shard-ack.
