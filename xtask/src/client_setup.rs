@@ -1,5 +1,6 @@
 //! Fetches each client library and builds its test scenarios, cached in `target/guests`.
 
+use crate::prepare::{PYTHON_VERSION, python_environment};
 use crate::run::{LONG_TIMEOUT, cargo, is_installed, once, run_checked};
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, anyhow, ensure};
@@ -12,6 +13,9 @@ pub const CLIENTS: [&str; 6] = ["python-new", "python-3.5.0", "java", "go", "rus
 
 /// The tested Java client version.
 pub const JAVA_VERSION: &str = "4.0.13";
+
+/// The newest Python for which the client 3.5.0 has a build.
+const OLD_CLIENT_PYTHON: &str = "3.12";
 
 /// A client that can be run.
 pub struct TestClient {
@@ -58,17 +62,11 @@ pub fn python(workspace: &Workspace, name: &str) -> Result<PathBuf> {
     std::fs::create_dir_all(&home)?;
     let python = home.join("venv/bin/python");
     once(&home.join("complete"), || {
-        run_checked(
-            Command::new("python3")
-                .args(["-m", "venv"])
-                .arg(home.join("venv")),
-            LONG_TIMEOUT,
-        )
-        .context("python3 with its venv module is needed for the Python client")?;
-        let package = match name.strip_prefix("python-") {
-            Some("new") | None => "pulsar-client".to_owned(),
-            Some(version) => format!("pulsar-client=={version}"),
+        let (package, python_version) = match name.strip_prefix("python-") {
+            Some("new") | None => ("pulsar-client".to_owned(), PYTHON_VERSION),
+            Some(version) => (format!("pulsar-client=={version}"), OLD_CLIENT_PYTHON),
         };
+        python_environment(python_version, &home.join("venv"))?;
         run_checked(
             Command::new(&python).args(["-m", "pip", "install", "--quiet", &package]),
             LONG_TIMEOUT,

@@ -161,6 +161,32 @@ pub fn kubernetes_tool(program: &str) -> Result<PathBuf> {
     )
 }
 
+/// The version in `.python-version`, the newest for which `pulsar-client` has a build.
+pub const PYTHON_VERSION: &str = include_str!("../../.python-version").trim_ascii();
+
+/// Creates a virtual environment of this version of Python, from the PATH, pyenv or conda-forge.
+pub fn python_environment(version: &str, directory: &Path) -> Result<()> {
+    // Stages run on several threads.
+    static INSTALLING: Mutex<()> = Mutex::new(());
+    let create = |python: &Path| {
+        let mut command = Command::new(python);
+        command.args(["-m", "venv", "--clear"]).arg(directory);
+        run_checked(command.env("PYENV_VERSION", version), BUILD_TIMEOUT).map(drop)
+    };
+    let program = format!("python{version}");
+    if create(program.as_ref()).is_ok() {
+        return Ok(());
+    }
+    let _guard = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
+    let prefix = cache()?.join(&program);
+    let of_conda = prefix.join("bin").join(&program);
+    if !is_installed(&of_conda) {
+        conda_create(&prefix, &[&format!("python={version}")])
+            .with_context(|| format!("{program} with its venv module is not on the PATH"))?;
+    }
+    create(&of_conda)
+}
+
 /// The directory of `cargo-zigbuild`, and of a Python that has Zig. Both come from their makers on PyPI.
 pub fn zigbuild() -> Result<PathBuf> {
     let home = cache()?.join("zigbuild");
@@ -171,8 +197,8 @@ pub fn zigbuild() -> Result<PathBuf> {
         "pip",
         "install",
         "--quiet",
-        "cargo-zigbuild==0.24.1",
-        "ziglang==0.15.2",
+        "cargo-zigbuild==0.25.1",
+        "ziglang==0.17.1",
     ]);
     run_checked(venv.args(["-m", "venv"]).arg(&home), BUILD_TIMEOUT)
         .and_then(|_| run_checked(&mut pip, BUILD_TIMEOUT))

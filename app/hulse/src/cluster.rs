@@ -161,7 +161,7 @@ fn print(output: Output) -> ExitCode {
         Output::Lines(lines) => exit::print_lines(&lines),
         Output::Json(value) => exit::print_text(&format!("{value:#}")),
         Output::Failure(output) => {
-            print(*output);
+            _ = print(*output);
             ExitCode::from(exit::FAILED)
         }
     }

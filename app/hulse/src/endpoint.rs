@@ -159,7 +159,7 @@ pub async fn find_web_url(endpoint: &Endpoint) -> Result<String, HttpError> {
         return Err(unknown());
     };
     let (host, port) = split_port(address);
-    let usual = Some(web_standard).filter(|_| port == Some(standard));
+    let usual = (port == Some(standard)).then_some(web_standard);
     let id_at = async |port| named.describe(&format!("{host}:{port}")).await?.id;
     let found = match (named.describe(address).await, usual) {
         (Some(it), _) if it.id.is_some() => {

@@ -58,7 +58,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 
 /// Parses one or more numbers with a unit each, such as `1h30m`.
 pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
-    let mut total = Some(0_u64).filter(|_| !text.is_empty());
+    let mut total = (!text.is_empty()).then_some(0_u64);
     while total.is_some() && !text.is_empty() {
         let (number, rest) = split_number(text);
         let unit;

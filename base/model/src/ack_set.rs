@@ -8,13 +8,13 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "Untrimmed")]
 pub struct AckSet {
-    words: SmallVec<[u64; 1]>,
+    words: SmallVec<u64, 1>,
 }
 
 /// A set as another broker sent it.
 #[derive(Deserialize)]
 struct Untrimmed {
-    words: SmallVec<[u64; 1]>,
+    words: SmallVec<u64, 1>,
 }
 
 impl From<Untrimmed> for AckSet {
@@ -27,7 +27,7 @@ impl AckSet {
     /// A batch of `size` messages, all unacknowledged.
     #[must_use]
     pub fn full(size: u32) -> AckSet {
-        let mut words: SmallVec<[u64; 1]> = SmallVec::new();
+        let mut words: SmallVec<u64, 1> = SmallVec::new();
         for word in 0..size.div_ceil(64) {
             let bits = (size - word * 64).min(64);
             words.push(low_bits(bits));

@@ -164,7 +164,7 @@ impl TemporaryFile {
             return Ok(());
         }
         let fits = |used: u64| Some(used - old + new).filter(|it| new < old || it <= max);
-        if used.fetch_update(SeqCst, SeqCst, fits).is_err() {
+        if used.try_update(SeqCst, SeqCst, fits).is_err() {
             let text = format!("the temporary files have reached their limit of {max} bytes");
             return Err(io::Error::new(ErrorKind::StorageFull, text));
         }

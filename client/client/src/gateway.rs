@@ -166,7 +166,7 @@ impl Demand {
     pub fn set(&self, messages: u32, consumer: &Consumer) {
         let update =
             |old| (messages > 0 || old != Demand::SEEN).then_some(messages.min(Demand::SEEN - 1));
-        if self.0.fetch_update(SeqCst, SeqCst, update) == Ok(Demand::SEEN) {
+        if self.0.try_update(SeqCst, SeqCst, update) == Ok(Demand::SEEN) {
             consumer.resume();
         }
     }

@@ -242,9 +242,9 @@ fn markers_and_malformed_entries_are_skipped() {
 #[test]
 fn filter_serializes_as_its_text() {
     let eu = filter("properties.region == 'eu'");
-    let bytes = postcard::to_stdvec(&eu).unwrap();
+    let bytes = postcard::to_vec(&eu).unwrap();
     assert_eq!(postcard::from_bytes::<Filter>(&bytes), Ok(eu));
-    let wrong = postcard::to_stdvec("properties.").unwrap();
+    let wrong = postcard::to_vec("properties.").unwrap();
     assert!(postcard::from_bytes::<Filter>(&wrong).is_err());
 }
 

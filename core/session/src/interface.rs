@@ -144,7 +144,7 @@ impl WriteToken {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WrittenFrames {
     pub(crate) response_bytes: u64,
-    pub(crate) delivered: SmallVec<[(ConsumerId, u64, u64); 2]>,
+    pub(crate) delivered: SmallVec<(ConsumerId, u64, u64), 2>,
 }
 
 impl WrittenFrames {

@@ -86,9 +86,11 @@ impl<'a> Iterator for Records<'a> {
 }
 
 fn encode<'a>(records: impl IntoIterator<Item = Record<'a>>) -> Vec<u8> {
-    let append = |page, record| postcard::to_extend(&record, page);
-    let page = records.into_iter().try_fold(Vec::new(), append);
-    page.unwrap_or_else(|error| unreachable!("byte strings always encode: {error}"))
+    let mut page = Vec::new();
+    for record in records {
+        postcard::to_extend(&record, &mut page).expect("byte strings always encode");
+    }
+    page
 }
 
 /// Splits a page before the first key that does not match.

@@ -42,7 +42,7 @@ impl StatsRegistry {
         topic: &TopicName,
         unloaded_stats: Option<UnloadedStats>,
     ) {
-        let bytes = unloaded_stats.and_then(|it| postcard::to_stdvec(&it).ok());
+        let bytes = unloaded_stats.and_then(|it| postcard::to_vec(&it).ok());
         self.topics.set(key(topic), bytes.as_deref());
     }
 

@@ -23,7 +23,7 @@ pub async fn all(broker: &BrokerFacade, is_thorough: bool) -> ApiResult<Vec<Prob
 /// Keeps this broker's problems in the metadata store, because the command does not ask brokers.
 pub async fn report_continuously(broker: BrokerFacade) {
     let (path, mut is_stored) = (format!("{PROBLEMS}/{}", broker.id()), false);
-    for reports in 0.. {
+    for reports in 0..=u32::MAX {
         tokio::time::sleep(REPORT_INTERVAL.delay(reports)).await;
         let Ok(mut found) = all(&broker, false).await else {
             continue;

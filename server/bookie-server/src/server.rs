@@ -286,7 +286,7 @@ impl Handle {
 async fn listen(listener: TcpListener, context: Arc<Context>, stage: watch::Receiver<Stage>) {
     let connections_max = context.settings.connections_max.min(open_files_max() / 2);
     let mut refusals = 0_u64;
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         let reason = match listener.accept().await {
             Ok((socket, peer)) if context.connections.load(Ordering::Relaxed) < connections_max => {
                 context.connections.fetch_add(1, Ordering::Relaxed);

@@ -150,7 +150,6 @@ impl Options {
 }
 
 /// Runs the command of this process's arguments.
-#[must_use]
 pub fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Run(options) => options.search(|seed| options.plan(seed)),

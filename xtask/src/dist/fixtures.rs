@@ -44,7 +44,7 @@ pub fn wheel(workspace: &Workspace, distribution: &Distribution) -> Result<PathB
     )?;
     let metadata = format!(
         "Metadata-Version: 2.4\nName: hulse-broker\nVersion: {VERSION}\nSummary: {SUMMARY}\n\
-         License-Expression: Apache-2.0\nLicense-File: LICENSE\nRequires-Python: >=3.9\n"
+         License-Expression: Apache-2.0\nLicense-File: LICENSE\nRequires-Python: >=3.14\n"
     );
     files.file(info("METADATA"), REGULAR, metadata);
     files.file(

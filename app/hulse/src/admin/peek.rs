@@ -126,7 +126,7 @@ fn messages(topic: &TopicName, entry: &Value, schemas: &mut Schemas) -> Result<V
         .zip(items(&entry["messages"]))
         .filter(|_| !is_hidden)
         .map(|(index, it)| {
-            let index = Some(index).filter(|_| !entry["batchSize"].is_null());
+            let index = (!entry["batchSize"].is_null()).then_some(index);
             let id = MessageId {
                 partition: topic.partition(),
                 index,

@@ -153,7 +153,8 @@ async fn check(arguments: &Arguments) -> Result<ExitCode, String> {
 }
 
 fn report(arguments: &Arguments, outcome: Outcome) -> Result<Outcome, String> {
-    exit::print_lines(&outcome.lines());
+    // An output that cannot be written fails the command at its summary.
+    _ = exit::print_lines(&outcome.lines());
     if let (Some(directory), Some(transcript)) = (&arguments.transcripts, outcome.transcript()) {
         write(
             &directory.join(format!("{}.txt", outcome.name())),

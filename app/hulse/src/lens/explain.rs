@@ -44,7 +44,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     match explain(arguments, &mut report) {
         Ok(()) => report.output.finish(u8::from(report.problems > 0).into()),
         Err(error) => {
-            report.output.finish(ExitCode::SUCCESS);
+            _ = report.output.finish(ExitCode::SUCCESS);
             let path = arguments.recording.display();
             exit::with_error(exit::USAGE, &format!("{path}: {error}"))
         }

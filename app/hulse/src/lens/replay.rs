@@ -37,7 +37,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     let summary = match play(arguments, &mut output) {
         Ok(summary) => summary,
         Err(error) => {
-            output.finish(ExitCode::SUCCESS);
+            _ = output.finish(ExitCode::SUCCESS);
             return exit::with_error(exit::USAGE, &error);
         }
     };

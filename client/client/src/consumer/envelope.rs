@@ -164,7 +164,7 @@ impl Delivery {
     /// Records that this many messages need no further answer.
     pub(super) fn settle(&self, count: u32) {
         let subtract = |missing: u32| Some(missing.saturating_sub(count));
-        let before = self.answers.missing.fetch_update(SeqCst, SeqCst, subtract);
+        let before = self.answers.missing.try_update(SeqCst, SeqCst, subtract);
         if before.is_ok_and(|before| (1..=count).contains(&before)) {
             self.partition.deliveries.fetch_sub(1, SeqCst);
         }

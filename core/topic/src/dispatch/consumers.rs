@@ -17,7 +17,7 @@ pub(super) struct Consumers {
     consumers: Vec<Consumer>,
     /// The consumers' keys, in the same order. Every client command needs a lookup; the array is
     /// compact enough that scanning a thousand keys costs less than handling a message.
-    client_keys: SmallVec<[ClientKey; 1]>,
+    client_keys: SmallVec<ClientKey, 1>,
     /// The consumer that was used last, which the next lookup is usually for.
     recent: Cell<usize>,
     /// Delivered, unacknowledged messages (Shared and Key_Shared).

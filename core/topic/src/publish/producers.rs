@@ -105,7 +105,7 @@ impl Producer {
 #[derive(Debug, Default)]
 pub(super) struct Producers {
     /// Sorted by key. The producers are boxed, so that a search reads few cache lines and a change moves little.
-    by_key: SmallVec<[(ClientKey, Box<Producer>); 1]>,
+    by_key: SmallVec<(ClientKey, Box<Producer>), 1>,
     /// The index that was found last. A publish and its receipt each need their producer several times.
     recent: Cell<usize>,
     by_name: SmallMap<String, ClientKey>,

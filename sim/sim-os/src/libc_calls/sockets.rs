@@ -5,7 +5,7 @@ use crate::clock;
 use crate::kernel::{KernelGuard, kernel};
 use crate::network::FIRST_DESCRIPTOR;
 use crate::scheduler::{self, Channel, current};
-use libc::{c_int, c_uint, epoll_event, iovec, msghdr, sockaddr_in, socklen_t};
+use libc::{c_int, c_uint, c_void, epoll_event, iovec, msghdr, sockaddr_in, socklen_t};
 use std::net::SocketAddrV4;
 use std::slice;
 
@@ -131,16 +131,16 @@ replace! {
         c_result(kernel.receive(fd, into, flags & libc::MSG_PEEK != 0).map(usize::cast_signed))
     }
 
-    fn read(fd: c_int, into: *mut u8, count: usize) -> isize {
-        (fd >= FIRST_DESCRIPTOR).then(|| recv(fd, into, count, 0))
+    fn read(fd: c_int, into: *mut c_void, count: usize) -> isize {
+        (fd >= FIRST_DESCRIPTOR).then(|| recv(fd, into.cast(), count, 0))
     }
 
     fn send(fd: c_int, bytes: *const u8, count: usize, _flags: c_int) -> isize {
         transmit(owner(fd)?, fd, slice::from_raw_parts(bytes, count).to_vec())
     }
 
-    fn write(fd: c_int, bytes: *const u8, count: usize) -> isize {
-        (fd >= FIRST_DESCRIPTOR).then(|| send(fd, bytes, count, 0))
+    fn write(fd: c_int, bytes: *const c_void, count: usize) -> isize {
+        (fd >= FIRST_DESCRIPTOR).then(|| send(fd, bytes.cast(), count, 0))
     }
 
     fn writev(fd: c_int, parts: *const iovec, count: c_int) -> isize {

@@ -163,8 +163,9 @@ impl Kernel {
             self.signal(fd);
         }
         bytes.truncate(count);
-        for word in bytes.chunks_exact(8) {
-            self.record(u64::from_le_bytes(word.try_into().unwrap_or_default()));
+        let (words, _) = bytes.as_chunks();
+        for &word in words {
+            self.record(u64::from_le_bytes(word));
         }
         self.descriptors.socket_mut(peer)?.unread_bytes += count;
         self.send_segment(peer, Segment::Data(bytes));

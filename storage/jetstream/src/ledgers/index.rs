@@ -74,11 +74,11 @@ impl Index {
     }
 
     pub fn encode(&self) -> Bytes {
-        let encoded = postcard::to_stdvec(self);
+        let encoded = postcard::to_vec(self);
         encoded.expect("numbers can be encoded").into()
     }
 
-    pub fn decode(value: &[u8]) -> Result<Index, postcard::Error> {
+    pub fn decode(value: &[u8]) -> Result<Index, impl std::error::Error + use<>> {
         postcard::from_bytes(value)
     }
 }

@@ -190,7 +190,7 @@ impl State {
     }
 
     fn commit(&self, is_snapshot: bool, changes: impl Iterator<Item = Change>) -> Commit {
-        let body = postcard::to_stdvec(&changes.collect::<Vec<_>>());
+        let body = postcard::to_vec(&changes.collect::<Vec<_>>());
         Commit {
             number: self.last_commit + 1,
             is_snapshot,

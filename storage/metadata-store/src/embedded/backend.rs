@@ -1,7 +1,7 @@
 //! A redb storage backend on `DiskFile`.
 
 use hulse_io::DiskFile;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,7 +36,7 @@ impl Severity {
 }
 
 impl FirstError {
-    fn record(&self, operation: &str, severity: Severity, error: io::Error) -> io::Error {
+    fn record(&self, operation: &str, severity: Severity, error: io::Error) -> BackendError {
         let text = format!("{operation} failed: {error}");
         let kind = error.kind();
         let mut recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -48,7 +48,7 @@ impl FirstError {
                 severity,
             });
         }
-        io::Error::new(kind, text)
+        io::Error::new(kind, text).into()
     }
 
     /// The first I/O error, if any. A fatal error takes precedence over a transient one.
@@ -96,14 +96,14 @@ impl fmt::Debug for FileBackend {
 }
 
 impl StorageBackend for FileBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len().map_err(|e| {
             self.first_error
                 .record("getting its length", Severity::Transient, e)
         })
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let wanted = out.len();
         let operation = || format!("reading {wanted} bytes at {offset}");
         let got = self.file.read_at(out, offset).map_err(|e| {
@@ -113,12 +113,12 @@ impl StorageBackend for FileBackend {
         if got < wanted {
             // The file is truncated, which is corruption rather than an I/O error.
             let text = format!("{} failed: the file ends after {got} of them", operation());
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text).into());
         }
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len).map_err(|e| {
             let operation = format!("setting its length to {len}");
             self.first_error
@@ -126,7 +126,7 @@ impl StorageBackend for FileBackend {
         })
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         // A commit may have resized the file. `sync_data` makes growth durable, and a lost
         // truncation only leaves unused pages at the end, which redb allows.
         self.file
@@ -134,7 +134,7 @@ impl StorageBackend for FileBackend {
             .map_err(|e| self.first_error.record("syncing", Severity::Fatal, e))
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let operation = || format!("writing {} bytes at {offset}", data.len());
         self.file.write_at(&[data], offset).map_err(|e| {
             self.first_error

@@ -139,7 +139,7 @@ fn first_key(
     from: Bound<&str>,
     before: &str,
 ) -> Result<Option<String>, redb::StorageError> {
-    let mut range = keys.range::<&str>((from, Bound::Excluded(before)))?;
+    let mut range = keys.range((from, Bound::Excluded(before)))?;
     let first = range.next().transpose()?;
     Ok(first.map(|(key, _)| key.value().to_owned()))
 }

@@ -275,7 +275,7 @@ impl Opener<'_> {
             .open_table(KEYS)
             .map_err(|e| self.classify_error(e))?;
         let gone = ephemeral
-            .extract_if(|_, ()| true)
+            .extract_if(.., |_, ()| true)
             .map_err(|e| self.classify_error(e))?;
         for row in gone {
             let (path, _) = row.map_err(|e| self.classify_error(e))?;

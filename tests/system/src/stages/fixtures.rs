@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use xtask::dist::{Distribution, fixtures};
+use xtask::prepare::{PYTHON_VERSION, python_environment};
 use xtask::report::Report;
 use xtask::run::{BUILD_TIMEOUT, cargo, is_installed, run_captured, untar};
 use xtask::workspace::Workspace;
@@ -110,7 +111,7 @@ fn path_with(directory: &Path) -> String {
 
 fn python(it: &Project<'_>) -> Result<()> {
     let wheel = fixtures::wheel(it.workspace, it.distribution)?;
-    check(&mut command(&it.example, "python3 -m venv .venv"))?;
+    python_environment(PYTHON_VERSION, &it.example.join(".venv"))?;
     let in_venv = |directory, line| {
         let mut command = command(directory, line);
         command.env("PATH", path_with(&it.example.join(".venv/bin")));

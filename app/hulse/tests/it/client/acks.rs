@@ -95,6 +95,7 @@ fn the_end_of_a_terminated_topic_is_reported_after_its_last_message() {
 }
 
 #[test]
+#[expect(clippy::single_range_in_vec_init, reason = "they are lists of ranges")]
 fn key_ranges_select_keys_by_their_hash() {
     run(async |it| {
         let shared = || {

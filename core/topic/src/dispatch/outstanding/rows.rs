@@ -4,7 +4,7 @@
 
 use hulse_collections::SmallMap;
 use hulse_model::Position;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cmp::Ordering;
 
 /// The positions of a page: one for each bit of [`Page::present`].
@@ -21,7 +21,7 @@ struct Page<T> {
     /// A bit for each position that has a row.
     present: u64,
     /// In the order of the bits. The first is inline, so a lone row needs no allocation.
-    rows: SmallVec<[T; 1]>,
+    rows: SmallVec<T, 1>,
 }
 
 /// Where a position belongs.
@@ -82,7 +82,7 @@ impl<T> Rows<T> {
         let Some(page) = self.page_mut(place.page) else {
             let page = Page {
                 present: place.bit,
-                rows: smallvec![row],
+                rows: SmallVec::from([row]),
             };
             self.pages.insert(place.page, page);
             return None;

@@ -27,5 +27,5 @@ fn a_ledger_goes_on_behind_lost_entries() {
 fn the_stored_form_of_an_index_is_stable() {
     let stored = b"\x08\x14\x01\x00\x0a\x0b\x02\x94\x02";
     assert_eq!(index(&[(0, 0), (2, 0)]).encode(), &stored[..]);
-    assert_eq!(Index::decode(stored), Ok(index(&[(0, 0), (2, 0)])));
+    assert_eq!(Index::decode(stored).unwrap(), index(&[(0, 0), (2, 0)]));
 }

@@ -61,8 +61,9 @@ impl<'a> KeyRecord<'a> {
             self.stat.modified_ms.to_le_bytes(),
             self.owner.to_le_bytes(),
         ];
-        for (into, number) in fields.chunks_exact_mut(8).zip(numbers) {
-            into.copy_from_slice(&number);
+        let (words, _) = fields.as_chunks_mut();
+        for (into, number) in words.iter_mut().zip(numbers) {
+            *into = number;
         }
         let mut bytes = Vec::with_capacity(PREFIX_BYTES + FIELDS_BYTES + self.value.len());
         bytes.push(FORMAT);

@@ -20,8 +20,8 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             "pip",
             "install",
             "--quiet",
-            "ruff==0.14.*",
-            "mypy==1.*",
+            "ruff==0.17.*",
+            "mypy==2.*",
         ];
         run(Command::new(&python).args(install), "python")?;
         let ruff = [

@@ -249,7 +249,8 @@ async fn send(
         pending.push((number, sent, message.enqueue().await?));
     }
     for (number, sent, receipt) in pending {
-        let id = Some(id_text(receipt.await?)).filter(|_| topic.kind != Kind::Inbound);
+        let id = id_text(receipt.await?);
+        let id = (topic.kind != Kind::Inbound).then_some(id);
         topic.messages.push(Sent { id, ..sent });
         topic
             .backlogs

@@ -145,7 +145,10 @@ fn lost_records_are_rebuilt_from_the_log_when_the_coordinator_has_forgotten() {
     let mut committed = Vec::new();
     for commit in [false, true, false, true, true, false] {
         let id = cluster.open();
-        committed.extend(Some(cluster.send_in(id)).filter(|_| commit));
+        let sent = cluster.send_in(id);
+        if commit {
+            committed.push(sent);
+        }
         cluster.end(id, commit);
     }
     cluster.advance(A, 6000);
