@@ -132,7 +132,7 @@ pub fn go(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf>
 pub fn maven(workspace: &Workspace, distribution: &Distribution) -> Result<()> {
     let project = workspace.scratch("hulse-junit")?;
     let mut copy = Command::new("cp");
-    copy.args(["-R", "pom.xml", "src"]).arg(&project);
+    copy.args(["-R", "LICENSE", "pom.xml", "src"]).arg(&project);
     run_checked(
         copy.current_dir(workspace.root.join("fixtures/java")),
         LONG_TIMEOUT,

@@ -1,14 +1,18 @@
-//! `cargo xtask test fixtures`: lints each package of `fixtures/`, installs it in a copy of its example
-//! project outside the checkout, and runs that project's tests.
+//! `cargo xtask test fixtures`: lints each package of `fixtures/`, and installs it outside the
+//! checkout with the manual's commands, first from the sources and then from its package.
 
+mod manual;
+mod project;
+
+use crate::support::java::FAST_START;
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use manual::Manual;
+use project::{Checkout, Project};
 use xtask::dist::{Distribution, fixtures};
 use xtask::prepare::{PYTHON_VERSION, python_environment};
 use xtask::report::Report;
-use xtask::run::{BUILD_TIMEOUT, cargo, is_installed, run_captured, untar};
+use xtask::run::is_installed;
 use xtask::workspace::Workspace;
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -17,7 +21,6 @@ enum Language {
     Java,
     Node,
     Go,
-    /// Its example depends on the last commit by git URL.
     Rust,
 }
 
@@ -33,190 +36,145 @@ pub struct Options {
     only: Vec<Language>,
 }
 
-/// A copy of one directory of `fixtures/`.
-struct Project<'a> {
-    workspace: &'a Workspace,
-    distribution: &'a Distribution,
-    root: PathBuf,
-    example: PathBuf,
-}
+type Test = fn(&Project<'_>, &Distribution) -> Result<()>;
 
 /// Tests the selected packages.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
     let distribution = Distribution::new(workspace, "fixtures")?;
+    let checkout = Checkout::new(workspace)?;
     for &language in Language::value_variants() {
-        let (name, program, test): (_, _, fn(&Project<'_>) -> Result<()>) = match language {
+        let (name, title, program, test): (_, _, _, Test) = match language {
             _ if !options.only.is_empty() && !options.only.contains(&language) => continue,
             Language::Rust if options.only.is_empty() && !options.long => continue,
-            Language::Python => ("python", "python3", python),
-            Language::Java => ("java", "mvn", java),
-            Language::Node => ("node", "npm", node),
-            Language::Go => ("go", "go", go),
-            Language::Rust => ("rust", "cargo", rust),
+            Language::Python => ("python", "Python", "python3", python),
+            Language::Java => ("java", "Java", "mvn", java),
+            Language::Node => ("node", "Node.js", "npm", node),
+            Language::Go => ("go", "Go", "go", go),
+            Language::Rust => ("rust", "Rust", "cargo", rust),
         };
-        let step = format!("the example of fixtures/{name}");
+        let step = format!("the installation and example of fixtures/{name}");
         if !is_installed(program) {
             report.skip(&step, &format!("{program} is not on the PATH"));
             continue;
         }
         report.step(&step, || {
-            let directory = tempfile::tempdir()?;
-            let (source, root) = (
-                workspace.root.join("fixtures").join(name),
-                directory.path().join(name),
-            );
-            check(Command::new("cp").arg("-R").args([&source, &root]))?;
-            // The example must not find the sources beside it.
-            let example = directory.path().join("example");
-            std::fs::rename(root.join("example"), &example)?;
-            test(&Project {
-                workspace,
-                distribution: &distribution,
-                root,
-                example,
-            })
+            let manual = Manual::read(workspace, title)?;
+            let project = Project::new(workspace, &checkout, name, manual)?;
+            test(&project, &distribution)
         });
     }
     Ok(())
 }
 
-fn command(directory: &Path, line: &str) -> Command {
-    let mut words = line.split(' ');
-    let mut command = Command::new(words.next().unwrap_or_default());
-    command
-        .args(words)
-        .current_dir(directory)
-        .env_remove("HULSE_BIN");
-    command
-}
+fn python(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
+    let Project {
+        manual,
+        scratch,
+        example,
+        source,
+        ..
+    } = project;
+    let environment = scratch.join(".venv");
+    python_environment(PYTHON_VERSION, &environment)?;
+    let in_venv = |script: &str| format!(". '{}/bin/activate'\n{script}", environment.display());
+    let on_path = format!("PATH=\"{}:$PATH\"", project.bin().display());
+    let uninstall = in_venv("pip uninstall --yes hulse-broker");
 
-/// Test runners and linters explain a failure on standard output.
-fn check(command: &mut Command) -> Result<String> {
-    let outcome = run_captured(command, BUILD_TIMEOUT)?;
-    if !outcome.success {
-        println!("{}\n{}", outcome.output, outcome.errors);
-    }
-    ensure!(outcome.success, "{command:?} failed; see the output above");
-    Ok(outcome.output)
-}
-
-/// `PATH`, with this directory first.
-fn path_with(directory: &Path) -> String {
-    format!(
-        "{}:{}",
-        directory.display(),
-        std::env::var("PATH").unwrap_or_default()
-    )
-}
-
-fn python(it: &Project<'_>) -> Result<()> {
-    let wheel = fixtures::wheel(it.workspace, it.distribution)?;
-    python_environment(PYTHON_VERSION, &it.example.join(".venv"))?;
-    let in_venv = |directory, line| {
-        let mut command = command(directory, line);
-        command.env("PATH", path_with(&it.example.join(".venv/bin")));
-        command
-    };
-    check(
-        in_venv(
-            &it.example,
-            "pip install --quiet --no-compile -r requirements.txt mypy ruff",
-        )
-        .arg(wheel),
-    )?;
-    check(
-        in_venv(&it.root, "ruff check --config ruff.toml .").arg(it.example.join("test_orders.py")),
-    )?;
-    check(&mut in_venv(&it.root, "mypy --strict hulse_broker"))?;
-    check(&mut in_venv(&it.example, "pytest -n 3")).map(drop)
-}
-
-fn java(it: &Project<'_>) -> Result<()> {
-    fixtures::maven(it.workspace, it.distribution)?;
-    // Maven would prefer its copy from an earlier run, which has the same version.
-    let forget = || {
-        let home = std::env::home_dir().unwrap_or_default();
-        drop(std::fs::remove_dir_all(
-            home.join(".m2/repository/hulse/hulse-junit"),
-        ));
-    };
-    forget();
-    let mut maven = command(&it.example, "mvn -B test");
-    maven.arg(format!(
-        "-Dhulse.packages={}",
-        it.distribution.directory.display()
-    ));
-    maven.arg(format!(
-        "-Dhulse.platform={}",
-        it.distribution.platform.classifier
-    ));
-    maven.env(
-        "JDK_JAVA_OPTIONS",
-        crate::support::java::FAST_START.join(" "),
-    );
-    let output = check(maven.env("XDG_CACHE_HOME", it.root.join("cache")));
-    forget();
+    let sample = manual.block("import pulsar")?;
+    std::fs::write(scratch.join("test_orders.py"), sample)?;
+    project.run_with_program(scratch, &in_venv(&manual.block("$CHECKOUT")?))?;
+    let without_program = r#"PATH=$VIRTUAL_ENV/bin; ! pytest"#;
+    let failure = project.run(scratch, &in_venv(without_program))?;
     ensure!(
-        output?.contains("Tests run: 15, Failures: 0"),
-        "Maven has not run the fifteen tests"
+        failure.contains("cargo build --release"),
+        "the error does not say how to get the program:\n{failure}"
+    );
+
+    project.run(scratch, &uninstall)?;
+    let not_installed = r#"PYTHONPATH="$CHECKOUT/fixtures/python" pytest -p hulse_broker.pytest_plugin"#;
+    project.run(scratch, &in_venv(&format!("{on_path} {not_installed}")))?;
+    project.run(scratch, &in_venv(&manual.block("git+")?))?;
+    project.run(scratch, &in_venv(&format!("{on_path} pytest")))?;
+
+    project.run(scratch, &uninstall)?;
+    project.offer(&fixtures::wheel(project.workspace, distribution)?)?;
+    project.run(example, &in_venv(manual.package_command()?))?;
+    let tools = "pip install --quiet --no-compile -r requirements.txt mypy ruff";
+    project.run(example, &in_venv(tools))?;
+    project.run(source, &in_venv("ruff check .; mypy --strict hulse_broker"))?;
+    project.run(example, &in_venv("pytest -n 3")).map(drop)
+}
+
+fn java(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
+    // Maven would prefer its copy from an earlier installation, which has the same version.
+    let forget = "rm -rf ~/.m2/repository/hulse/hulse-junit";
+    let prepare = format!(
+        "export JDK_JAVA_OPTIONS='{}' XDG_CACHE_HOME='{}'; {forget}; trap '{forget}' EXIT",
+        FAST_START.join(" "),
+        project.scratch.display()
+    );
+    let install = project.manual.block("$CHECKOUT")?;
+    let from_sources = format!("{prepare}\n{install}\nmvn -B test -Dtest=ScopesTest");
+    project.run_with_program(&project.example, &from_sources)?;
+
+    fixtures::maven(project.workspace, distribution)?;
+    let from_packages = format!(
+        "{prepare}\nmvn -B test '-Dhulse.packages={}' -Dhulse.platform={}",
+        distribution.directory.display(),
+        distribution.platform.classifier
+    );
+    let output = project.run(&project.example, &from_packages)?;
+    ensure!(
+        output.contains("Tests run: 16, Failures: 0"),
+        "Maven has not run the sixteen tests"
     );
     Ok(())
 }
 
-fn node(it: &Project<'_>) -> Result<()> {
-    const INSTALL: &str = "npm install --ignore-scripts --no-audit --no-fund";
-    check(&mut command(&it.root, INSTALL))?;
-    std::fs::copy(
-        it.example.join("orders.test.js"),
-        it.root.join("orders.test.js"),
-    )?;
-    check(&mut command(&it.root, "npm run lint"))?;
-    check(command(&it.example, INSTALL).args(fixtures::npm(it.workspace, it.distribution)?))?;
-    let version = check(&mut command(
-        &it.example,
-        "npm exec --no -- hulse --version",
-    ))?;
+fn node(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
+    let Project {
+        manual, example, ..
+    } = project;
+    let lint = "npm install --ignore-scripts; cp example/orders.test.js .; rm -r example; npm run lint";
+    project.run(&project.source, lint)?;
+
+    project.run(example, &manual.block("$CHECKOUT")?)?;
+    project.run_with_program(example, "npm ci; npm test")?;
+    project.run(example, "npm uninstall hulse-broker")?;
+
+    for package in fixtures::npm(project.workspace, distribution)? {
+        project.offer(&package)?;
+    }
+    project.run(example, manual.package_command()?)?;
+    project.run(example, "npm ci; npm test")?;
+    let version = project.run(example, "npm exec --no -- hulse --version")?;
     ensure!(
         version.starts_with("hulse "),
         "the command printed {version:?}"
     );
-    check(&mut command(&it.example, "npm test")).map(drop)
-}
-
-fn go(it: &Project<'_>) -> Result<()> {
-    untar(&fixtures::go(it.workspace, it.distribution)?, &it.example)?;
-    let hulse = it.workspace.hulse()?;
-    for line in [
-        "go mod edit -require=hulsetest@v0.0.0 -replace=hulsetest=./hulsetest",
-        "go test -mod=mod -count=1 .",
-        "go vet . hulsetest",
-    ] {
-        let mut go = command(&it.example, line);
-        check(
-            go.env("HULSE_BIN", &hulse)
-                .envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")]),
-        )?;
-    }
     Ok(())
 }
 
-fn rust(it: &Project<'_>) -> Result<()> {
-    let (manifest, url) = (
-        it.example.join("Cargo.toml"),
-        format!("file://{}", it.workspace.root.display()),
-    );
-    std::fs::write(
-        &manifest,
-        std::fs::read_to_string(&manifest)?.replace("REPOSITORY_URL", &url),
-    )?;
-    std::os::unix::fs::symlink(it.workspace.hulse()?, it.root.join("hulse"))?;
-    for line in ["test", "clippy --all-targets -- -D warnings"] {
-        let mut cargo = cargo();
-        cargo
-            .args(line.split(' '))
-            .current_dir(&it.example)
-            .env_remove("HULSE_BIN");
-        check(cargo.env("PATH", path_with(&it.root)))?;
+fn go(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
+    project.offer(&fixtures::go(project.workspace, distribution)?)?;
+    let from_sources = project.manual.block("$CHECKOUT")?;
+    for install in [&from_sources, project.manual.package_command()?] {
+        project.run(&project.example, install)?;
+        project.run_with_program(&project.example, "go test -mod=mod -count=1 .")?;
     }
-    Ok(())
+    project.run(&project.example, "go vet . hulsetest").map(drop)
+}
+
+fn rust(project: &Project<'_>, _: &Distribution) -> Result<()> {
+    let on_path = format!("PATH=\"{}:$PATH\"", project.bin().display());
+    let client = "cargo add --dev --git REPOSITORY_URL hulse-client --no-default-features";
+    project.run(&project.example, "sed -i.old /REPOSITORY_/d Cargo.toml")?;
+    project.run(&project.example, client)?;
+    let from_sources = project.manual.block("$CHECKOUT")?;
+    for install in [&from_sources, project.manual.package_command()?] {
+        project.run(&project.example, install)?;
+        project.run(&project.example, &format!("{on_path} cargo test"))?;
+    }
+    let lint = "cargo clippy --all-targets -- -D warnings";
+    project.run(&project.example, lint).map(drop)
 }
