@@ -18,9 +18,16 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-java@v6
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - name: Update the package lists, from which the training gets etcd
         if: runner.os == 'Linux'
         run: sudo apt-get update
@@ -39,7 +46,7 @@ jobs:
           . "$RUNNER_TEMP/venv/bin/activate"
           pip install target/packages/*.whl -r fixtures/python/example/requirements.txt
           pytest fixtures/python/example
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.runner }}
           path: target/packages

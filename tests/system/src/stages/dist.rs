@@ -45,12 +45,10 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         }),
         false => report.skip("the Debian package runs", "dpkg-deb is not on the PATH"),
     }
-    let step = "the release workflow passes actionlint";
+    let step = "the workflows pass actionlint";
     match prepare::actionlint() {
         Ok(program) => report.step(step, || {
-            run_shown(
-                Command::new(program).arg(workspace.root.join(".github/workflows/release.yaml")),
-            )
+            run_shown(Command::new(program).current_dir(&workspace.root))
         }),
         Err(reason) => report.skip(step, &format!("{reason:#}")),
     }

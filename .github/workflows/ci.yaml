@@ -1,0 +1,54 @@
+# Runs every short test stage. A skipped stage fails the run.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # The tests fetch Debian's packages, and need root for network namespaces and strace.
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/setup-java@v6
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: actions/setup-go@v7
+        with:
+          go-version-file: guests/go/go.mod
+          cache: false
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - name: Install Rust, Maven and Python's venv
+        run: |
+          git config --global --add safe.directory "$PWD"
+          apt-get update
+          apt-get install --yes --no-install-recommends maven python3-venv
+          curl --proto '=https' --fail --silent --show-error https://sh.rustup.rs | sh -s -- -y --default-toolchain 1.100
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+      - run: .ci/run
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: logs
+          path: target/xtask/**/*.log
