@@ -54,5 +54,5 @@ async fn start(
     MetadataStores::add_certificates(&stores, &mut settings.tls.storage_certificates)?;
     let sessions = MetadataStores::wait_for(&stores).await?;
     let bookies = (stores.bookkeeper, stores.bookie_tls.settings());
-    hulse_cluster::broker::start(settings, sessions, bookies, hulse_admin::start).await
+    hulse_cluster_operations::broker::start(settings, sessions, bookies, hulse_admin::start).await
 }

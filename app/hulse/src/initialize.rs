@@ -5,7 +5,7 @@ use crate::stores::MetadataStores;
 use crate::{exit, server};
 use clap::{ArgGroup, Args, value_parser};
 use hulse_broker::{NewCluster, has_had_broker, initialize_cluster};
-use hulse_cluster::broker::MetadataSessions;
+use hulse_cluster_operations::broker::MetadataSessions;
 use hulse_events::transactions::COORDINATORS_MAX;
 use hulse_model::paths;
 use serde_json::{Map, Value};

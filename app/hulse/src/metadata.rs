@@ -6,7 +6,7 @@ use crate::stores::MetadataStores;
 use crate::{exit, server};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use hulse_cluster::broker::MetadataSessions;
+use hulse_cluster_operations::broker::MetadataSessions;
 use hulse_metadata_store::Expect;
 use hulse_metadata_store::MetadataClient;
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! The connections to a cluster's metadata stores.
 
 use crate::config::{StoreSettings, store_file};
-use hulse_cluster::broker::MetadataSessions;
+use hulse_cluster_operations::broker::MetadataSessions;
 use hulse_metadata_store::MetadataStore;
 use hulse_model::paths::ledgers::RACKS;
 use hulse_model::paths::{CLUSTER_MARKER, LOCAL_POLICIES};

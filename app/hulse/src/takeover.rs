@@ -5,7 +5,7 @@ use crate::output::{Output, counted};
 use crate::stores::MetadataStores;
 use crate::{config_command, exit, log, server};
 use clap::{Args, Subcommand};
-use hulse_cluster::broker::MetadataSessions;
+use hulse_cluster_operations::broker::MetadataSessions;
 use hulse_model::NamespaceName;
 use hulse_takeover::{
     Command, Event, Finding, FindingKind, LedgerStores, Settings, Summary, Takeover,
@@ -240,7 +240,7 @@ async fn execute(
     let stores = MetadataStores::connect(&config.stores).await?;
     let result = async {
         let mut client = config.stores.bookkeeper;
-        hulse_cluster::broker::fit_messages(&mut client, &config.settings);
+        hulse_cluster_operations::broker::fit_messages(&mut client, &config.settings);
         let ledgers = LedgerStores::start(
             &stores.bookkeeper(),
             &client,

@@ -1,9 +1,9 @@
 //! The shared broker context.
 
 use crate::authorization::AuthorizationService;
-use crate::cluster::ClusterHandle;
 use crate::connection::read_turns::ReadTurns;
 use crate::connection::refusal_log::RefusalLog;
+use crate::membership::ClusterHandle;
 use crate::memory_manager::MemoryManager;
 use crate::registry::SessionRegistry;
 use crate::resources_client::ResourcesClient;

@@ -2,7 +2,6 @@
 
 pub use crate::addresses::Urls;
 pub use crate::admission::{Admission, Ticket};
-pub use crate::cluster::{ClusterHandle, ClusterSnapshot, ClusterStatus};
 pub use crate::components::topic_settings;
 pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
@@ -13,6 +12,7 @@ pub use crate::listener::{
     http_files_max, serve_upgraded,
 };
 pub use crate::log_limiter::LogLimiter;
+pub use crate::membership::{ClusterHandle, ClusterSnapshot, ClusterStatus};
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};
 pub use crate::pipe::Pipe;
 pub use crate::remote_calls::{RemoteCall, RemoteCalls};

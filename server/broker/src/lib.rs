@@ -26,9 +26,9 @@ mod connection;
 mod listener;
 mod pipe;
 
-mod cluster;
 mod embedded;
 mod external;
+mod membership;
 mod metadata;
 mod threads;
 
@@ -55,12 +55,12 @@ use hulse_journal::{inline_poll, supervisor};
 
 pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
-pub use cluster::{BookieList, ClusterSettings, ClusterStores, StorageHealth};
 pub use dry_run::check_start;
 pub use embedded::{DISK_BYTES_MIN, check_data_directory, discard_orphan_ledgers};
 pub use external::ExternalStores;
 pub use hulse_managed_ledger::EntryMetadata;
 pub use hulse_replicator::{EdgeSettings, ReplicationSettings};
+pub use membership::{BookieList, ClusterSettings, ClusterStores, StorageHealth};
 pub use metadata::cluster_init::{
     NewCluster, has_had_broker, initialize_bookkeeper, initialize_cluster,
 };

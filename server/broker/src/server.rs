@@ -2,13 +2,13 @@
 
 use crate::addresses::Urls;
 use crate::authorization::AuthorizationService;
-use crate::cluster::{self, ClusterStores};
 use crate::connection::BrokerStage;
 use crate::connection::read_turns::ReadTurns;
 use crate::consumer_groups::ConsumerGroups;
 use crate::context::{BrokerContext, Services};
 use crate::embedded::DataDirectory;
 use crate::handle::BrokerHandle;
+use crate::membership::{self, ClusterStores};
 use crate::memory_manager::MemoryManager;
 use crate::metadata::initial::{self, ClusterUrls};
 use crate::metadata::policy_notifier::PolicyNotifier;
@@ -147,7 +147,7 @@ impl Broker {
         settings.ledgers.outage_timeout = settings.cluster_settings.session_timeout;
         let metadata = MetadataClient::new(Arc::clone(&stores.metadata));
         let storage = Storage {
-            instance: cluster::next_instance(&metadata, &settings.cluster).await?,
+            instance: membership::next_instance(&metadata, &settings.cluster).await?,
             metadata: stores.metadata,
             ledgers: stores.ledgers,
             is_shared: true,
@@ -240,7 +240,7 @@ impl Broker {
                 Arc::clone(&storage.ledgers),
                 settings.cluster_settings.ensemble_size,
             );
-            tokio::spawn(cluster::bookie_space::monitor(
+            tokio::spawn(membership::bookie_space::monitor(
                 ledgers,
                 size,
                 inboxes.clone(),
@@ -249,8 +249,8 @@ impl Broker {
             // The next owner is not known yet when a topic's clients are told to reconnect.
             session_settings.send_assigned_broker_url = false;
             let (port, binary) = (web_address.port(), &session_settings.listeners.main);
-            let address = cluster::own_address(&settings, port, binary, web_urls.clone());
-            cluster = Some(cluster::start(
+            let address = membership::own_address(&settings, port, binary, web_urls.clone());
+            cluster = Some(membership::start(
                 &settings,
                 address,
                 Arc::clone(&storage.metadata),
@@ -468,7 +468,7 @@ fn start_shards(
             cluster: context.settings.cluster.clone(),
             ..context.settings.replication.clone()
         });
-        let peers = cluster::dead_letters::Peers {
+        let peers = membership::dead_letters::Peers {
             own_urls: binary_urls(&context.session_settings.listeners.main),
             needs_tls: context.settings.tls.client_enabled,
             connector: context.tls_connector.clone(),
@@ -477,7 +477,7 @@ fn start_shards(
         let remote_dead_letters = context
             .cluster
             .clone()
-            .map(|cluster| cluster::dead_letters::start(cluster, peers, Arc::clone(inbox)));
+            .map(|cluster| membership::dead_letters::start(cluster, peers, Arc::clone(inbox)));
         let shard_context = ShardContext {
             remote_dead_letters,
             remote_calls: remote_calls.clone(),

@@ -3,7 +3,7 @@
 
 use crate::addresses::{AdvertisedListener, BindAddress};
 use crate::authorization::AuthorizationSettings;
-use crate::cluster::ClusterSettings;
+use crate::membership::ClusterSettings;
 use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
 use crate::replication::EdgeEndpoint;
 use crate::tls::TlsSettings;

@@ -1,7 +1,8 @@
 //! The bundles that this broker owns in a cluster, and the leases that prove it.
 //!
-//! A lease is an ephemeral metadata key that is never reused. Every metadata write of a topic is
-//! conditional on it, so a broker that has lost the bundle changes nothing, whether or not it knows.
+//! A lease is an ephemeral metadata key that is never reused. Each write of a topic's ledger list
+//! or cursors is conditional on it, so a broker that has lost the bundle changes neither, whether or
+//! not it knows.
 
 use hulse_model::bundle::topic_hash;
 use hulse_model::metadata::{Condition, Expect, MetadataError, MetadataReply, MetadataRequest};

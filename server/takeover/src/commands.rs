@@ -1,7 +1,7 @@
 //! The five commands, as steps between the phases of [`Phase`].
 
+use crate::change_log::ChangeLog;
 use crate::context::{Mode, Pass, Takeover, Target};
-use crate::journal::Journal;
 use crate::ledgers::Writer;
 use crate::report::Summary;
 use crate::state::{State, StateNode};
@@ -119,7 +119,7 @@ impl Takeover {
     ) -> Result<String> {
         if node
             .state()
-            .is_some_and(|it| it.phase == target.phases().0 && it.journal.is_some())
+            .is_some_and(|it| it.phase == target.phases().0 && it.change_log.is_some())
         {
             bail!(
                 "a conversion is unfinished: run {} or 'hulse takeover undo'",
@@ -186,14 +186,14 @@ impl Takeover {
                 previous: node.phase(),
                 id: uuid::Uuid::new_v4().simple().to_string(),
                 attempt: 0,
-                journal: None,
-                earlier_journals: before
+                change_log: None,
+                earlier_change_logs: before
                     .into_iter()
-                    .flat_map(|it| it.earlier_journals.into_iter().chain(it.journal))
+                    .flat_map(|it| it.earlier_change_logs.into_iter().chain(it.change_log))
                     .collect(),
             },
         };
-        if state.journal.is_none() {
+        if state.change_log.is_none() {
             let prepared = self.prepare(node, &mut state, target, summary).await;
             if !matches!(prepared, Ok(true)) && node.phase() == Some(during) {
                 let discarded = self.discard(node, state.clone()).await;
@@ -206,7 +206,10 @@ impl Takeover {
             }
         }
         node.write(Some(state.clone()), true).await?;
-        self.journal_of(&state).await?.replay(node, false).await?;
+        self.change_log_of(&state)
+            .await?
+            .replay(node, false)
+            .await?;
         if target == Target::Hulse {
             walk::check_all_converted(self).await?;
         }
@@ -221,7 +224,7 @@ impl Takeover {
         Ok(format!("converted; start {}", target.brokers()))
     }
 
-    /// Writes the journal. Returns false after a refusal.
+    /// Writes the change log. Returns false after a refusal.
     async fn prepare(
         &self,
         node: &mut StateNode<'_>,
@@ -246,30 +249,30 @@ impl Takeover {
         let writer = pass
             .create_ledger(None, true)
             .await
-            .context("the journal")?;
-        state.journal = Some(walk::run(&pass, writer, summary).await?);
+            .context("the change log")?;
+        state.change_log = Some(walk::run(&pass, writer, summary).await?);
         Ok(summary.refusals == 0)
     }
 
-    async fn journal_of(&self, state: &State) -> Result<Journal<'_>> {
-        let ledger = state.journal.context("there is no journal")?;
-        Journal::open(self, ledger)
+    async fn change_log_of(&self, state: &State) -> Result<ChangeLog<'_>> {
+        let ledger = state.change_log.context("there is no change log")?;
+        ChangeLog::open(self, ledger)
             .await?
-            .with_context(|| format!("the journal, ledger {ledger}, has been deleted"))
+            .with_context(|| format!("the change log, ledger {ledger}, has been deleted"))
     }
 
     /// Deletes the ledgers of a conversion whose nodes all have their old values, and returns to the phase before.
     async fn discard(&self, node: &mut StateNode<'_>, state: State) -> Result<()> {
         let state = State {
             attempt: state.attempt + 1,
-            journal: None,
+            change_log: None,
             ..state
         };
         node.write(Some(state.clone()), false).await?;
         self.ledgers
             .delete_tagged(|tag| state.has_abandoned(tag))
             .await?;
-        // Without its journal, a takeover can no longer be undone.
+        // Without its change log, a takeover can no longer be undone.
         let previous = state.previous.map(|it| {
             if it == Phase::Converted {
                 Phase::Held
@@ -305,10 +308,10 @@ impl Takeover {
             ),
         };
         let state = State { phase, ..state };
-        if state.journal.is_some() {
-            let journal = self.journal_of(&state).await?;
+        if state.change_log.is_some() {
+            let change_log = self.change_log_of(&state).await?;
             node.write(Some(state.clone()), true).await?;
-            journal.replay(node, true).await?;
+            change_log.replay(node, true).await?;
         }
         self.discard(node, state).await?;
         Ok(format!("undone; start {}", owner.brokers()))
@@ -333,12 +336,12 @@ impl Takeover {
             Phase::Finished | Phase::HandedBack => {}
         }
         let mut deleted = 0;
-        for ledger in std::mem::take(&mut state.earlier_journals)
+        for ledger in std::mem::take(&mut state.earlier_change_logs)
             .into_iter()
-            .chain(state.journal.take())
+            .chain(state.change_log.take())
         {
-            if let Some(journal) = Journal::open(self, ledger).await? {
-                journal.delete(&mut deleted).await?;
+            if let Some(change_log) = ChangeLog::open(self, ledger).await? {
+                change_log.delete(&mut deleted).await?;
             }
         }
         node.write(Some(state), false).await?;

@@ -3,18 +3,18 @@
 //!
 //! Both directions work alike. `walk` reads each topic into a `log::Log` with one side's reader (`pulsar`
 //! or `hulse`), writes it with the other side's writer, reads that back and compares. The result is not
-//! stored in the nodes, but in a `journal` of their old and new values. Only when all topics are in it are
-//! the nodes changed. So a refusal changes nothing, and resuming or undoing only replays the journal.
+//! stored in the nodes, but in a `change_log` of their old and new values. Only when all topics are in it are
+//! the nodes changed. So a refusal changes nothing, and resuming or undoing only replays the change log.
 //!
 //! Start with [`Takeover`], then `commands`.
 
+mod change_log;
 mod commands;
 mod compacted;
 mod context;
 mod dead_letters;
 mod expiry;
 mod hulse;
-mod journal;
 mod ledgers;
 mod log;
 mod policies;

@@ -1,8 +1,8 @@
 //! A topic's stored state in neither side's format, and the nodes that it comes from.
 
+use crate::change_log::{Plan, Step};
 use crate::compacted::Compacted;
 use crate::context::{Mode, Pass};
-use crate::journal::{Plan, Step};
 use crate::ledgers::Written;
 use crate::report::FindingKind;
 use anyhow::{Context, Result, ensure};

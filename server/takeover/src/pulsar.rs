@@ -6,9 +6,9 @@ mod sequences;
 pub(crate) mod system_topic;
 pub(crate) mod transaction_logs;
 
+use crate::change_log::{Plan, Step};
 use crate::compacted::Compacted;
 use crate::context::{Pass, Target};
-use crate::journal::{Plan, Step};
 use crate::log::{Log, Nodes};
 use crate::report::FindingKind;
 use anyhow::{Context, Error, Result, bail, ensure};

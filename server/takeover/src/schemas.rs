@@ -1,7 +1,7 @@
 //! Schemas. Both sides store them alike, so they are only checked, and read and added for system topics.
 
+use crate::change_log::{Plan, Step};
 use crate::context::{Mode, Pass};
-use crate::journal::{Plan, Step};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use hulse_events::SchemaData;

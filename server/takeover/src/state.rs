@@ -21,12 +21,14 @@ pub(crate) struct State {
     pub previous: Option<Phase>,
     /// Names the conversion. Its ledgers are tagged `ID/ATTEMPT`.
     pub id: String,
-    /// Counts the journals that were begun. Only the last can be in use.
+    /// Counts the change logs that were begun. Only the last can be in use.
     pub attempt: u32,
-    /// The ledger with the complete journal. Until there is one, no other node has changed.
-    pub journal: Option<i64>,
+    /// The ledger with the complete change log. Until there is one, no other node has changed.
+    #[serde(rename = "journal")]
+    pub change_log: Option<i64>,
     /// Those of earlier conversions whose leftovers still exist.
-    pub earlier_journals: Vec<i64>,
+    #[serde(rename = "earlierJournals")]
+    pub earlier_change_logs: Vec<i64>,
 }
 
 impl State {

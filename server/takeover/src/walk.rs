@@ -3,9 +3,9 @@
 mod to_hulse;
 mod to_pulsar;
 
+use crate::change_log::{ChangeLogWriter, Plan};
 use crate::context::{Mode, Pass, Takeover, Target};
 use crate::hulse::Coordinators;
-use crate::journal::{JournalWriter, Plan};
 use crate::ledgers::Writer;
 use crate::log::Log;
 use crate::report::Summary;
@@ -33,10 +33,10 @@ const TOPICS_AT_ONCE: usize = 64;
 /// A running broker may delete a ledger between two reads of a check.
 const CHECK_ATTEMPTS: usize = 3;
 
-/// A pass with its journal.
+/// A pass with its change log.
 struct Walk<'a> {
     pass: &'a Pass<'a>,
-    journal: Mutex<JournalWriter>,
+    change_log: Mutex<ChangeLogWriter>,
     /// Those of a Hulse cluster that is handed back.
     coordinators: Coordinators,
 }
@@ -49,11 +49,11 @@ struct Namespace {
     leaves: Vec<String>,
 }
 
-/// Writes the journal of a pass to `writer`, and returns its ledger. It is incomplete after a refusal.
+/// Writes the change log of a pass to `writer`, and returns its ledger. It is incomplete after a refusal.
 pub(crate) async fn run(pass: &Pass<'_>, writer: Writer, summary: &mut Summary) -> Result<i64> {
     let mut walk = Walk {
         pass,
-        journal: Mutex::new(JournalWriter::new(writer)),
+        change_log: Mutex::new(ChangeLogWriter::new(writer)),
         coordinators: Coordinators::default(),
     };
     match pass.target {
@@ -74,7 +74,7 @@ pub(crate) async fn run(pass: &Pass<'_>, writer: Writer, summary: &mut Summary) 
         counts.subscriptions.get(),
         counts.refusals.get(),
     );
-    walk.journal.into_inner().close().await
+    walk.change_log.into_inner().close().await
 }
 
 /// The `tenant/namespace` of each node that is two levels below `root`.
@@ -157,12 +157,12 @@ impl Walk<'_> {
             .counts
             .changes
             .update(|count| count + plan.change_count());
-        self.journal
+        self.change_log
             .lock()
             .await
             .add(plan)
             .await
-            .context("the journal")
+            .context("the change log")
     }
 
     fn refuse_open(&self, transactions: Vec<TxnId>) {

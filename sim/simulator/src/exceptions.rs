@@ -33,7 +33,7 @@ pub const OBJECT_OF_LOST_TOPIC: Known = Known::exception(
 
 pub const LEFTOVER_AFTER_RESTORE: Known = Known::exception(
     "LeftoverAfterRestore",
-    "A restore to before `takeover finish` brings back the metadata of leftover ledgers, but not the journal that lists them. Or the journal is lost with its bookies.",
+    "A restore to before `takeover finish` brings back the metadata of leftover ledgers, but not the change log that lists them. Or the journal is lost with its bookies.",
 );
 
 pub const MISSING_COPY_ON_APACHE: Known = Known::exception(

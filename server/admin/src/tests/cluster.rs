@@ -8,7 +8,7 @@ mod leases;
 mod limits;
 mod routing;
 mod sharing;
-#[path = "../../../broker/src/cluster/test_stores.rs"]
+#[path = "../../../broker/src/membership/test_stores.rs"]
 mod test_stores;
 mod waiting_dead_letters;
 mod warnings;

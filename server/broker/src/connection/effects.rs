@@ -1,7 +1,7 @@
 //! Execution of session effects.
 
 use super::{Connection, authentication};
-use crate::cluster::answer_lookup;
+use crate::membership::answer_lookup;
 use hulse_events::{SessionEvent, ToSession};
 use hulse_pulsar_wire::broker_command::BrokerCommand;
 use hulse_session::SessionEffect;

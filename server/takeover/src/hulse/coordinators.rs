@@ -1,8 +1,8 @@
 //! The state of Hulse's transaction coordinators, which each keep in a cursor of their topic.
 
 use super::{read_cursor, write_cursor};
+use crate::change_log::{Plan, Step};
 use crate::context::Pass;
-use crate::journal::{Plan, Step};
 use crate::log::Nodes;
 use anyhow::{Error, Result};
 use hulse_events::transactions::{CURSOR_NAME, TxnId};

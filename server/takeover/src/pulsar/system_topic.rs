@@ -1,7 +1,7 @@
 //! Pulsar's system topics: tables whose rows are Avro records, of which the last per key counts.
 
+use crate::change_log::Plan;
 use crate::context::Pass;
-use crate::journal::Plan;
 use crate::ledgers::{Writer, Written};
 use crate::log::Log;
 use crate::schemas;

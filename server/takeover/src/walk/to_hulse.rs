@@ -1,8 +1,8 @@
 //! The steps of a takeover.
 
 use super::{Namespace, TOPICS_AT_ONCE, Walk, is_log_of, namespaces_below};
+use crate::change_log::{Plan, Step};
 use crate::hulse::{self, Coordinators};
-use crate::journal::{Plan, Step};
 use crate::log::{Log, Nodes};
 use crate::policies::{self, EVENTS, SCOPES, Table};
 use crate::pulsar::buffer::{INDEXES, SEGMENTS, SNAPSHOTS, Snapshots};

@@ -1,10 +1,10 @@
 //! The steps of a hand-back.
 
 use super::{Namespace, TOPICS_AT_ONCE, Walk, is_log_of};
+use crate::change_log::{Plan, Step};
 use crate::context::Pass;
 use crate::dead_letters;
 use crate::hulse::{self, Coordinators};
-use crate::journal::{Plan, Step};
 use crate::ledgers::Written;
 use crate::log::{Log, Nodes};
 use crate::policies::{self, EVENT_SCHEMA, EVENTS, SCOPES, Table};

@@ -60,13 +60,13 @@ fn explain_in_cluster(
             || next_step.is_some_and(|write| rollback.undoes(write.at))
     });
     let is_of_conversion = last_step.process.host() == site.command_host();
-    if is_of_conversion && (is_split || has_lost_journal(history, last_step)) {
+    if is_of_conversion && (is_split || has_lost_change_log(history, last_step)) {
         return Ok(exceptions::LEFTOVER_AFTER_RESTORE);
     }
     if is_split {
         return Ok(exceptions::ORPHAN_AFTER_RESTORE);
     }
-    // A conversion has a journal, from which the next command cleans up.
+    // A conversion has a change log, from which the next command cleans up.
     let is_interrupted = !is_of_conversion && was_interrupted(history, last_step, ledger);
     let (host, at) = (last_step.process.host(), last_step.at);
     match listing {
@@ -76,13 +76,13 @@ fn explain_in_cluster(
     }
 }
 
-/// Whether `accept-restore` has since deleted a conversion's journal, because its bookies were lost.
-fn has_lost_journal(history: &StoreHistory, step: &Write) -> bool {
+/// Whether `accept-restore` has since deleted a conversion's change log, because its bookies were lost.
+fn has_lost_change_log(history: &StoreHistory, step: &Write) -> bool {
     let all = history.writes().iter().filter_map(Write::ledger);
-    let journals = Vec::from_iter(all.filter(|ledger| ledger.label().starts_with("takeover ")));
+    let change_logs = Vec::from_iter(all.filter(|ledger| ledger.label().starts_with("takeover ")));
     history.writes_since(step.at).iter().any(|write| {
-        let is_journal = |id| journals.iter().any(|journal| journal.id == id);
-        write.process == Process::current() && write.deleted_ledger().is_some_and(is_journal)
+        let is_change_log = |id| change_logs.iter().any(|log| log.id == id);
+        write.process == Process::current() && write.deleted_ledger().is_some_and(is_change_log)
     })
 }
 

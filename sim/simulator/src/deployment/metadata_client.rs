@@ -4,7 +4,7 @@
 
 use super::metadata_server::{MetadataServer, State};
 use crate::{faults, outcome};
-use hulse_cluster::broker::MetadataSessions;
+use hulse_cluster_operations::broker::MetadataSessions;
 use hulse_io::Rng;
 use hulse_metadata_store::{
     Condition, MetadataError, MetadataReply, MetadataRequest, MetadataStore, OnReplies, Watcher,

@@ -12,7 +12,7 @@ use hulse_bookie_server::node::{Ending, Node, NodeSettings};
 use hulse_bookie_server::{DataDirectory, Server};
 use hulse_broker::handle::{BrokerContext, BrokerHandle};
 use hulse_broker::{Broker, BrokerSettings};
-use hulse_cluster::startup;
+use hulse_cluster_operations::startup;
 use hulse_io::Disk;
 use hulse_metadata_store::{Expect, KeyKind};
 use hulse_model::paths::ledgers::{ROOT, read_only_bookies, writable_bookies};
@@ -73,7 +73,8 @@ pub async fn broker(
     let broker = match metadata {
         Some(server) => {
             let sessions = Sessions(MetadataClient::connect(server));
-            hulse_cluster::broker::start(settings, sessions, (bookies, None), start_http).await?
+            hulse_cluster_operations::broker::start(settings, sessions, (bookies, None), start_http)
+                .await?
         }
         None => {
             let was_full = is_full(&disk);

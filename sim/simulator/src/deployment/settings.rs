@@ -178,7 +178,7 @@ pub fn recovery() -> hulse_auto_recovery::Settings {
 }
 
 pub fn bookie(plan: &Plan, machine: &Machine) -> NodeSettings {
-    // A conversion's journal and Pulsar's schemas of system topics are larger than any message.
+    // A conversion's change log and Pulsar's schemas of system topics are larger than any message.
     let segment_bytes = match plan.has(Switch::Takeover) {
         true => 256 * KIB,
         false => segment_bytes(plan),

@@ -24,7 +24,7 @@ impl TakeoverProcess {
             client: settings::bookie_client(plan),
             has_effect: hulse_admin::has_effect,
         };
-        hulse_cluster::broker::fit_messages(&mut settings.client, &settings.broker);
+        hulse_cluster_operations::broker::fit_messages(&mut settings.client, &settings.broker);
         let server = site.metadata.clone().expect("the site is a cluster");
         let (findings, error) = (Arc::default(), Arc::new(OnceLock::new()));
         let shared = (Arc::clone(&findings), Arc::clone(&error));

@@ -13,7 +13,7 @@ use crate::{dice, exceptions, faults, outcome};
 use futures_util::future::join_all;
 use hulse_auto_recovery::restore;
 use hulse_bookkeeper_wire::recovery_keys::generation_path;
-use hulse_cluster::restore::Options;
+use hulse_cluster_operations::restore::Options;
 use hulse_model::paths::ledgers::ROOT;
 use hulse_reference_model::{Answer, Effect, LedgerContents, LossCause, Scope, topic_name};
 use serde_json::{Value, json};
@@ -169,8 +169,9 @@ impl Backup {
 
     /// `hulse cluster finish-restore`.
     async fn finish(&self) {
-        let finish =
-            async |store: &_, _: &_| hulse_cluster::hold::finish([store, store], &[]).await;
+        let finish = async |store: &_, _: &_| {
+            hulse_cluster_operations::hold::finish([store, store], &[]).await
+        };
         if let Err(error) = eventually(STEP_SECONDS, async || self.site.command(finish).await).await
         {
             outcome::fail("cannot finish a restore", error.to_string());
@@ -235,7 +236,8 @@ impl Backup {
             if restore::evidence(store).await?.is_none() {
                 return Ok(Value::Null);
             }
-            let report = hulse_cluster::restore::run([store, store], settings, options).await?;
+            let report =
+                hulse_cluster_operations::restore::run([store, store], settings, options).await?;
             trace!("accept-restore: {}", report.json);
             Ok(report.json)
         };

@@ -233,7 +233,7 @@ async fn wait_for_repair(world: &'static World, site: &'static Site) {
 /// Gives a new disk to each bookie whose log has opened as damaged. Fails unless all bookies are whole.
 async fn replace_damaged_disks(site: &'static Site) -> Result<(), String> {
     let read = async |store: &_, settings: &_| {
-        hulse_cluster::status::read(store, store, settings, false).await
+        hulse_cluster_operations::status::read(store, store, settings, false).await
     };
     let status = site
         .command(read)
@@ -270,7 +270,7 @@ async fn replace_damaged_disks(site: &'static Site) -> Result<(), String> {
 /// The JSON of `hulse cluster check`, if that finds every copy intact.
 pub async fn check_ledgers(site: &Site, repairs: bool) -> Result<Value, String> {
     let run = async |store: &_, settings: &_| {
-        hulse_cluster::check::run([store, store], settings, repairs, &mut |_| {}).await
+        hulse_cluster_operations::check::run([store, store], settings, repairs, &mut |_| {}).await
     };
     let report = site.command(run).await.map_err(|error| error.to_string())?;
     trace!("check: {:?}", report.lines);

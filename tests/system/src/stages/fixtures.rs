@@ -91,7 +91,8 @@ fn python(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     );
 
     project.run(scratch, &uninstall)?;
-    let not_installed = r#"PYTHONPATH="$CHECKOUT/fixtures/python" pytest -p hulse_broker.pytest_plugin"#;
+    let not_installed =
+        r#"PYTHONPATH="$CHECKOUT/fixtures/python" pytest -p hulse_broker.pytest_plugin"#;
     project.run(scratch, &in_venv(&format!("{on_path} {not_installed}")))?;
     project.run(scratch, &in_venv(&manual.block("git+")?))?;
     project.run(scratch, &in_venv(&format!("{on_path} pytest")))?;
@@ -135,7 +136,8 @@ fn node(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     let Project {
         manual, example, ..
     } = project;
-    let lint = "npm install --ignore-scripts; cp example/orders.test.js .; rm -r example; npm run lint";
+    let lint =
+        "npm install --ignore-scripts; cp example/orders.test.js .; rm -r example; npm run lint";
     project.run(&project.source, lint)?;
 
     project.run(example, &manual.block("$CHECKOUT")?)?;
@@ -162,7 +164,9 @@ fn go(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
         project.run(&project.example, install)?;
         project.run_with_program(&project.example, "go test -mod=mod -count=1 .")?;
     }
-    project.run(&project.example, "go vet . hulsetest").map(drop)
+    project
+        .run(&project.example, "go vet . hulsetest")
+        .map(drop)
 }
 
 fn rust(project: &Project<'_>, _: &Distribution) -> Result<()> {

@@ -116,8 +116,8 @@ impl Reference {
 pub struct References {
     /// Sorted by path.
     all: Vec<Reference>,
-    /// The journal of the last conversion, until `hulse takeover finish`.
-    journal: Option<i64>,
+    /// The change log of the last conversion, until `hulse takeover finish`.
+    change_log: Option<i64>,
     /// The key of a topic or cursor could not be decoded, and may refer to any ledger.
     has_unreadable: bool,
     /// What the labels of this cluster's ledgers call it.
@@ -136,8 +136,8 @@ async fn cluster_name(pulsar: &Store) -> Result<Option<String>, Error> {
     Ok(if known.len() == 1 { known.pop() } else { None })
 }
 
-/// The latest journal that the state of a takeover names.
-fn last_journal(state: &[u8]) -> Option<i64> {
+/// The latest change log that the state of a takeover names.
+fn last_change_log(state: &[u8]) -> Option<i64> {
     let state: serde_json::Value = serde_json::from_slice(state).ok()?;
     let earlier = state["earlierJournals"].as_array().into_iter().flatten();
     let all = earlier.chain([&state["journal"]]);
@@ -169,10 +169,10 @@ impl References {
         }
         references.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         let takeover = pulsar.get(&pulsar.pulsar_path(TAKEOVER)).await?;
-        let journal = takeover.and_then(|(state, _)| last_journal(&state));
+        let change_log = takeover.and_then(|(state, _)| last_change_log(&state));
         Ok(References {
             all: references,
-            journal,
+            change_log,
             has_unreadable,
             cluster: cluster_name(pulsar).await?.as_deref().map(cluster_tag),
         })
@@ -195,7 +195,7 @@ impl References {
 
     /// Whether they name all ledgers that topics and cursors need. A conversion keeps others for its undoing.
     pub fn are_conclusive(&self) -> bool {
-        !self.has_unreadable && self.journal.is_none()
+        !self.has_unreadable && self.change_log.is_none()
     }
 
     /// Whether the key of a topic or cursor could not be decoded, and may refer to any ledger.
@@ -329,7 +329,7 @@ impl References {
 
     /// A conversion keeps the ledgers that it has replaced until it is finished, and no key names them.
     pub fn precedes_conversion(&self, ledger: i64) -> bool {
-        Some(ledger) < self.journal
+        Some(ledger) < self.change_log
     }
 
     /// Whether a ledger is later than all with entries that the log of this persistence name has listed.

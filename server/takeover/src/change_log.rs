@@ -76,16 +76,16 @@ impl Plan {
     }
 }
 
-/// A journal that is being written.
-pub(crate) struct JournalWriter {
+/// A change log that is being written.
+pub(crate) struct ChangeLogWriter {
     writer: Writer,
     next: Plan,
     next_bytes: usize,
 }
 
-impl JournalWriter {
-    pub fn new(writer: Writer) -> JournalWriter {
-        JournalWriter {
+impl ChangeLogWriter {
+    pub fn new(writer: Writer) -> ChangeLogWriter {
+        ChangeLogWriter {
             writer,
             next: Plan::default(),
             next_bytes: 0,
@@ -120,23 +120,23 @@ impl JournalWriter {
     }
 }
 
-/// A complete journal.
-pub(crate) struct Journal<'a> {
+/// A complete change log.
+pub(crate) struct ChangeLog<'a> {
     cluster: &'a Takeover,
     ledger: i64,
     entries: i64,
 }
 
-impl Journal<'_> {
+impl ChangeLog<'_> {
     /// `None` if the ledger has been deleted.
-    pub async fn open(cluster: &Takeover, ledger: i64) -> Result<Option<Journal<'_>>> {
+    pub async fn open(cluster: &Takeover, ledger: i64) -> Result<Option<ChangeLog<'_>>> {
         let Some(stored) = cluster.ledgers.describe(&[ledger]).await?.remove(0) else {
             return Ok(None);
         };
         let (entries, _) = stored
             .size()
-            .with_context(|| format!("the journal, ledger {ledger}, is damaged"))?;
-        Ok(Some(Journal {
+            .with_context(|| format!("the change log, ledger {ledger}, is damaged"))?;
+        Ok(Some(ChangeLog {
             cluster,
             ledger,
             entries,
@@ -149,14 +149,14 @@ impl Journal<'_> {
             .ledgers
             .entry(self.ledger, entry)
             .await
-            .context("the journal")?;
+            .context("the change log")?;
         ensure!(
             body.starts_with(&[VERSION]),
-            "a later version of Hulse wrote the journal, ledger {}",
+            "a later version of Hulse wrote the change log, ledger {}",
             self.ledger
         );
         Plan::decode(body.slice(1..))
-            .with_context(|| format!("the journal, ledger {}, is damaged", self.ledger))
+            .with_context(|| format!("the change log, ledger {}, is damaged", self.ledger))
     }
 
     /// Gives each node its new value, or with `is_undo` its old one, and reads it back.
@@ -233,7 +233,7 @@ impl Journal<'_> {
         Ok(())
     }
 
-    /// Deletes the leftovers, and then the journal. Adds their number to `done`.
+    /// Deletes the leftovers, and then the change log. Adds their number to `done`.
     pub async fn delete(self, done: &mut u64) -> Result<()> {
         for entry in 0..self.entries {
             let leftovers = self.plan(entry).await?.leftovers;
