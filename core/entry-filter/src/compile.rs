@@ -75,7 +75,12 @@ impl Compiled {
             let number = |of: isize| usize::try_from(of).unwrap_or(1).max(1);
             let before = text.lines().take(number(line) - 1);
             let before: usize = before.map(|line| line.chars().count() + 1).sum();
-            invalid(before + number(column), problem)
+            let at = before + number(column);
+            // The parser's own limit is higher, so naming it would mislead.
+            if problem.starts_with("Recursion limit") {
+                return invalid(at, too_deep());
+            }
+            invalid(at, problem)
         })?;
         let mut compiler = Compiler {
             program: &program,
@@ -95,6 +100,10 @@ impl Compiled {
 fn invalid(at: usize, problem: impl Into<String>) -> FilterError {
     let problem = problem.into();
     FilterError::Invalid { at, problem }
+}
+
+fn too_deep() -> String {
+    format!("the expression is nested more than {DEPTH_MAX} levels deep")
 }
 
 struct Compiler<'a> {
@@ -120,10 +129,7 @@ impl Compiler<'_> {
 
     fn compile_expr(&mut self, expr: &IdedExpr) -> CompileResult<TypedNode> {
         if self.depth == DEPTH_MAX {
-            return self.reject(
-                expr,
-                format!("the expression is nested more than {DEPTH_MAX} levels deep"),
-            );
+            return self.reject(expr, too_deep());
         }
         self.depth += 1;
         let found = self.compile_expr_inner(expr);
