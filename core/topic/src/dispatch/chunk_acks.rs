@@ -181,7 +181,8 @@ impl Dispatcher {
         if !is_certain && now.since(given_up.at) < SPLIT_ACK_TIME {
             return false;
         }
-        self.repeat(at, last, view) || is_certain
+        self.repeat(at, last, view);
+        true
     }
 
     /// The consumer at this index has got all chunks under the last id, and has named that only once. Its
@@ -207,25 +208,27 @@ impl Dispatcher {
             .shares_ids_since
             .is_some_and(|since| now.since(since) >= GIVEN_UP_AFTER);
         let is_kept = match acks.given_up {
-            Some(given_up) => given_up.last == last && self.repeat(at, last, view),
+            Some(given_up) if given_up.last == last => {
+                self.repeat(at, last, view);
+                true
+            }
             None if is_late => {
                 acks.given_up = Some(GivenUp { last, at: now });
                 self.send_again(sender, last, view);
                 true
             }
-            None => false,
+            _ => false,
         };
         self.consumers[at].chunk_acks.uses_restored_ids = !is_kept;
         is_kept
     }
 
-    /// Sends a message again that the consumer at this index has dropped. Returns false after too many attempts.
-    fn repeat(&mut self, at: usize, last: Position, view: &TopicView<'_>) -> bool {
-        let may_repeat = self.damaged.add(last, self.consumers[at].identity) < ATTEMPTS_MAX;
-        if may_repeat {
+    /// Sends a message again that the consumer at this index has dropped. After too many attempts,
+    /// it waits for a redelivery request or another consumer.
+    fn repeat(&mut self, at: usize, last: Position, view: &TopicView<'_>) {
+        if self.damaged.add(last, self.consumers[at].identity) < ATTEMPTS_MAX {
             self.send_again(self.consumers[at].client_key, last, view);
         }
-        may_repeat
     }
 
     /// Call before a cumulative ack, which Java sends ahead of its ack for the rest of a message. Only

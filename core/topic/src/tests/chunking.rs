@@ -114,6 +114,30 @@ fn a_message_that_java_gives_up_after_it_was_sent_comes_again() {
     }
 }
 
+#[test]
+fn a_message_that_is_given_up_again_and_again_stays_in_the_backlog() {
+    for (is_java, kind, ids) in [
+        (true, Exclusive, [32, 32, 32]),
+        (false, Shared, [0, 16, 32]),
+    ] {
+        let mut fixture = with_old_messages(kind);
+        if !is_java {
+            fixture.close_consumer(1, 1);
+            fixture.consumer(1, 1, kind);
+            fixture.flow(1, 1, 3);
+        }
+        for attempt in 1..=6 {
+            fixture.advance(60_000);
+            for id in ids {
+                fixture.ack(1, 1, &[at(id)]);
+                fixture.advance(5000);
+            }
+            assert_eq!(fixture.backlog(), 48, "{kind:?}, attempt {attempt}");
+            fixture.flow(1, 1, 3);
+        }
+    }
+}
+
 /// Java does not expand an id from `fromByteArrayWithTopic` to all chunks.
 #[test]
 fn acks_by_restored_ids_repeat_at_most_one_message() {
