@@ -36,6 +36,7 @@ pub fn without_compiling(workspace: &Workspace, report: &mut Report) {
     });
     lint_shell_scripts(workspace, report);
     crate::console::lint(workspace, report);
+    licenses(workspace, report);
     report.step("cargo package --no-verify", || {
         package(workspace, &["--no-verify"])
     });
@@ -58,6 +59,18 @@ pub fn without_compiling(workspace: &Workspace, report: &mut Report) {
     report.step("the layout of modules and tests", || {
         check_files(workspace, layout::problems)
     });
+}
+
+fn licenses(workspace: &Workspace, report: &mut Report) {
+    let step = "the licenses of the dependencies";
+    match crate::prepare::cargo_deny() {
+        Ok(program) => report.step(step, || {
+            let mut command = Command::new(program);
+            command.args(["--workspace", "--locked", "check", "licenses"]);
+            run_checked(command.current_dir(&workspace.root), LONG_TIMEOUT).map(drop)
+        }),
+        Err(reason) => report.skip(step, &format!("{reason:#}")),
+    }
 }
 
 fn check_files(workspace: &Workspace, problems: fn(&Files) -> Vec<String>) -> Result<()> {

@@ -5,6 +5,7 @@ mod archive;
 pub mod deb;
 pub mod fixtures;
 pub mod image;
+mod notices;
 mod pgo;
 pub mod platform;
 mod system_files;
@@ -80,6 +81,20 @@ impl Distribution {
         format!("hulse-{VERSION}-{}", self.platform.target)
     }
 
+    /// Adds Hulse's license and the notices of its libraries, for a package that has the program.
+    fn add_licenses(
+        &self,
+        workspace: &Workspace,
+        files: &mut Archive,
+        directory: &str,
+    ) -> Result<()> {
+        let license = workspace.root.join("LICENSE");
+        files.copy(format!("{directory}/LICENSE"), REGULAR, &license)?;
+        let notices = notices::text(workspace, self.platform.target)?;
+        files.file(format!("{directory}/{}", notices::FILE), REGULAR, notices);
+        Ok(())
+    }
+
     fn write(&self, name: &str, bytes: &[u8]) -> Result<PathBuf> {
         let path = self.directory.join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(&self.directory))?;
@@ -120,8 +135,10 @@ pub fn build_all(workspace: &Workspace, target: Option<&str>, is_plain: bool) ->
 pub fn tarball(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
     let (name, mut files) = (distribution.name(), Archive::default());
     files.copy(format!("{name}/hulse"), EXECUTABLE, &distribution.hulse)?;
+    distribution.add_licenses(workspace, &mut files, &name)?;
     let is_manual = |it: &String| {
-        it.starts_with("docs/") || ["README.md", "CHANGELOG.md", "LICENSE"].contains(&it.as_str())
+        it.starts_with("docs/")
+            || ["README.md", "CHANGELOG.md", "SECURITY.md"].contains(&it.as_str())
     };
     for file in workspace.files()?.iter().filter(|it| is_manual(it)) {
         files.copy(
@@ -139,16 +156,12 @@ pub fn tarball(workspace: &Workspace, distribution: &Distribution) -> Result<Pat
 /// Writes the Debian package.
 pub fn debian_package(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
     let architecture = distribution.platform.debian_architecture();
-    let bytes = deb::build(
-        &workspace.root,
-        &distribution.hulse,
-        distribution.compression,
-    )?;
+    let bytes = deb::build(workspace, distribution)?;
     distribution.write(&format!("hulse_{VERSION}_{architecture}.deb"), &bytes)
 }
 
 /// Writes the container image.
 pub fn container_image(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
-    let bytes = image::build(workspace, &distribution.hulse, distribution.compression)?;
+    let bytes = image::build(workspace, distribution)?;
     distribution.write(&format!("{}.oci.tar", distribution.name()), &bytes)
 }

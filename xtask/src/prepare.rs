@@ -2,7 +2,7 @@
 
 use crate::cli::names::DEFAULT_CLIENT;
 use crate::client_setup;
-use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
+use crate::run::{BUILD_TIMEOUT, cargo, is_installed, run_checked};
 use crate::workspace::Workspace;
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
@@ -150,6 +150,25 @@ pub fn deployment_tool(program: &str) -> Result<PathBuf> {
 /// The linter of GitHub's workflows.
 pub fn actionlint() -> Result<PathBuf> {
     from_conda_forge("actionlint", "actionlint", &["actionlint"])
+}
+
+/// The checker of the dependencies' licenses.
+pub fn cargo_deny() -> Result<PathBuf> {
+    from_conda_forge("cargo-deny", "cargo-deny", &["cargo-deny"])
+}
+
+/// `cargo-bundle-licenses`, which is built into the cache. It runs too briefly to be worth optimizing.
+pub fn bundle_licenses() -> Result<PathBuf> {
+    const PACKAGE: &str = "cargo-bundle-licenses@5.0.0";
+    let root = cache()?.join(PACKAGE);
+    let program = root.join("bin/cargo-bundle-licenses");
+    if !program.exists() {
+        let mut install = cargo();
+        install.args(["install", "--locked", "--debug", PACKAGE, "--root"]);
+        install.arg(root).env("CARGO_PROFILE_DEV_DEBUG", "false");
+        run_checked(&mut install, BUILD_TIMEOUT)?;
+    }
+    Ok(program)
 }
 
 /// `kubectl`, `kube-apiserver` or `kube-controller-manager`.

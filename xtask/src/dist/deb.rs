@@ -1,11 +1,11 @@
 //! The Debian package, in the format of deb(5).
 
-use super::VERSION;
 use super::archive::{Archive, EXECUTABLE, REGULAR, gzip};
 use super::platform::{Platform, glibc_minor};
+use super::{Distribution, VERSION};
 use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::workspace::Workspace;
 use anyhow::Result;
-use flate2::Compression;
 use std::path::Path;
 use std::process::Command;
 
@@ -21,7 +21,12 @@ const COMPLETIONS: [(&str, &str); 3] = [
 ];
 
 /// Returns the package.
-pub fn build(root: &Path, hulse: &Path, level: Compression) -> Result<Vec<u8>> {
+pub fn build(workspace: &Workspace, distribution: &Distribution) -> Result<Vec<u8>> {
+    let (root, hulse, level) = (
+        &workspace.root,
+        &distribution.hulse,
+        distribution.compression,
+    );
     let source = root.join("xtask/packaging/deb");
     let mut data = Archive::default();
     data.copy("usr/bin/hulse", EXECUTABLE, hulse)?;
@@ -32,6 +37,7 @@ pub fn build(root: &Path, hulse: &Path, level: Compression) -> Result<Vec<u8>> {
         REGULAR,
         &root.join("LICENSE"),
     )?;
+    distribution.add_licenses(workspace, &mut data, "usr/share/doc/hulse")?;
     data.copy(
         "usr/share/doc/hulse/README.md",
         REGULAR,

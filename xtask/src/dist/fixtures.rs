@@ -37,14 +37,11 @@ pub fn wheel(workspace: &Workspace, distribution: &Distribution) -> Result<PathB
         &distribution.hulse,
     )?;
     let info = |file| format!("{name}.dist-info/{file}");
-    files.copy(
-        info("licenses/LICENSE"),
-        REGULAR,
-        &workspace.root.join("LICENSE"),
-    )?;
+    distribution.add_licenses(workspace, &mut files, &info("licenses"))?;
     let metadata = format!(
         "Metadata-Version: 2.4\nName: hulse-broker\nVersion: {VERSION}\nSummary: {SUMMARY}\n\
-         License-Expression: Apache-2.0\nLicense-File: LICENSE\nRequires-Python: >=3.14\n"
+         License-Expression: Apache-2.0\nLicense-File: LICENSE\nLicense-File: {}\nRequires-Python: >=3.14\n",
+        super::notices::FILE
     );
     files.file(info("METADATA"), REGULAR, metadata);
     files.file(
@@ -99,6 +96,7 @@ pub fn npm(workspace: &Workspace, distribution: &Distribution) -> Result<[PathBu
     }
     let (platform, mut program) = (distribution.platform.npm, Archive::default());
     program.copy("package/hulse", EXECUTABLE, &distribution.hulse)?;
+    distribution.add_licenses(workspace, &mut program, "package")?;
     let (os, cpu) = platform.split_once('-').unwrap_or_default();
     let own = json!({
         "name": format!("hulse-broker-{platform}"), "version": VERSION, "description": SUMMARY,
@@ -161,6 +159,7 @@ pub fn maven(workspace: &Workspace, distribution: &Distribution) -> Result<()> {
         EXECUTABLE,
         program,
     );
+    distribution.add_licenses(workspace, &mut files, "META-INF")?;
     for (suffix, bytes) in [
         (".pom".to_owned(), std::fs::read(project.join("pom.xml"))?),
         (".jar".to_owned(), std::fs::read(jar)?),

@@ -3,11 +3,10 @@
 
 use super::archive::{Archive, EXECUTABLE, REGULAR, gzip};
 use super::platform::Platform;
-use super::{VERSION, system_files};
+use super::{Distribution, VERSION, system_files};
 use crate::generate::configuration;
 use crate::workspace::Workspace;
 use anyhow::Result;
-use flate2::Compression;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -38,8 +37,11 @@ const UNSUPPORTED_SCRIPTS: [&str; 5] = [
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// Returns the image archive.
-pub fn build(workspace: &Workspace, hulse: &Path, level: Compression) -> Result<Vec<u8>> {
-    let layer = file_system(workspace, hulse)?.to_tar()?;
+pub fn build(workspace: &Workspace, distribution: &Distribution) -> Result<Vec<u8>> {
+    let level = distribution.compression;
+    let mut files = file_system(workspace, &distribution.hulse)?;
+    distribution.add_licenses(workspace, &mut files, "usr/share/doc/hulse")?;
+    let layer = files.to_tar()?;
     let config = json!({
         "architecture": Platform::find(None)?.debian_architecture(),
         "os": "linux",

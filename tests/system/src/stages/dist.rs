@@ -23,7 +23,7 @@ pub(super) const ON_FREE_PORTS: [(&str, &str); 3] = [
 
 /// Options of `cargo xtask test dist`.
 ///
-/// `--long` also installs the last commit with `cargo install --git`.
+/// `--long` also installs with `cargo install`, from the checkout and from its last commit.
 #[derive(clap::Args)]
 pub struct Options {
     #[arg(from_global)]
@@ -33,7 +33,13 @@ pub struct Options {
 /// Builds and tests all packages.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
     if options.long {
-        report.step("cargo install --git", || cargo_install(workspace));
+        let checkout = workspace.root.display();
+        report.step("cargo install --path", || {
+            cargo_install(&["--path", &format!("{checkout}/app/hulse")])
+        });
+        report.step("cargo install --git", || {
+            cargo_install(&["--git", &format!("file://{checkout}"), "hulse"])
+        });
     }
     let distribution = &Distribution::new(workspace, "dist")?;
     report.step("the tarball runs", || {
@@ -55,22 +61,35 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     Ok(())
 }
 
-/// Installs the last commit with `cargo install --git` and runs it.
-fn cargo_install(workspace: &Workspace) -> Result<()> {
+/// Installs the program from this source, and runs it.
+fn cargo_install(source: &[&str]) -> Result<()> {
     let root = tempfile::tempdir()?;
     let mut install = cargo();
-    install.args(["install", "--locked", "hulse", "--git"]);
-    install
-        .arg(format!("file://{}", workspace.root.display()))
-        .arg("--root")
-        .arg(root.path());
+    install.args(["install", "--locked"]).args(source);
+    install.arg("--root").arg(root.path());
     run_checked(install.current_dir(root.path()), BUILD_TIMEOUT)?;
     serves_messages(&root.path().join("bin/hulse"), &["standalone"], root.path())
 }
 
 fn tarball(package: &Path) -> Result<()> {
     let root = tempfile::tempdir()?;
-    serves_messages(&unpack(package, root.path())?, &["standalone"], root.path())
+    let hulse = unpack(package, root.path())?;
+    has_licenses(hulse.parent().unwrap_or(root.path()))?;
+    serves_messages(&hulse, &["standalone"], root.path())
+}
+
+/// Checks the license files of an unpacked package that has the program.
+pub(super) fn has_licenses(directory: &Path) -> Result<()> {
+    for (file, expected) in [
+        ("LICENSE", "Apache License"),
+        ("THIRD-PARTY-NOTICES", "Copyright (c) Tokio Contributors"),
+    ] {
+        let path = directory.join(file);
+        let text = std::fs::read_to_string(&path)
+            .with_context(|| format!("{} cannot be read", path.display()))?;
+        ensure!(text.contains(expected), "{file} lacks '{expected}'");
+    }
+    Ok(())
 }
 
 /// Unpacks a tarball, and returns the path of its program.
@@ -90,6 +109,10 @@ fn debian(package: &Path) -> Result<()> {
     let needs = dpkg(["--field".as_ref(), package, "Depends".as_ref()])?;
     ensure!(needs.contains("ca-certificates"), "it depends on {needs}");
     dpkg(["--extract".as_ref(), package, root.path()])?;
+    has_licenses(&root.path().join("usr/share/doc/hulse"))?;
+    // A real installation would change the machine that runs the tests.
+    let mut apt = Command::new("apt-get");
+    run_checked(apt.args(["install", "--simulate"]).arg(package), TIMEOUT)?;
     let unit = std::fs::read_to_string(root.path().join(deb::UNIT))?;
     let start = unit
         .lines()

@@ -4,6 +4,7 @@
 mod manual;
 mod project;
 
+use super::dist::has_licenses;
 use crate::support::java::FAST_START;
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
@@ -100,6 +101,11 @@ fn python(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     project.run(scratch, &uninstall)?;
     project.offer(&fixtures::wheel(project.workspace, distribution)?)?;
     project.run(example, &in_venv(manual.package_command()?))?;
+    let licenses = project.run(
+        scratch,
+        "echo .venv/lib/*/site-packages/hulse_broker-*/licenses",
+    )?;
+    has_licenses(&scratch.join(licenses.trim()))?;
     let tools = "pip install --quiet --no-compile -r requirements.txt mypy ruff";
     project.run(example, &in_venv(tools))?;
     project.run(source, &in_venv("ruff check .; mypy --strict hulse_broker"))?;
@@ -119,6 +125,16 @@ fn java(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     project.run_with_program(&project.example, &from_sources)?;
 
     fixtures::maven(project.workspace, distribution)?;
+    let unpack = format!(
+        "jars='{}/maven/hulse/hulse-junit/{version}/hulse-junit-{version}'
+        jar --list --file \"$jars.jar\" | grep META-INF/LICENSE
+        jar --extract --file \"$jars-{}.jar\" META-INF",
+        distribution.directory.display(),
+        distribution.platform.classifier,
+        version = env!("CARGO_PKG_VERSION"),
+    );
+    project.run(&project.scratch, &unpack)?;
+    has_licenses(&project.scratch.join("META-INF"))?;
     let from_packages = format!(
         "{prepare}\nmvn -B test '-Dhulse.packages={}' -Dhulse.platform={}",
         distribution.directory.display(),
@@ -149,6 +165,8 @@ fn node(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     }
     project.run(example, manual.package_command()?)?;
     project.run(example, "npm ci; npm test")?;
+    let program = project.run(example, "echo node_modules/hulse-broker-*")?;
+    has_licenses(&example.join(program.trim()))?;
     let version = project.run(example, "npm exec --no -- hulse --version")?;
     ensure!(
         version.starts_with("hulse "),
