@@ -78,12 +78,12 @@ fn python(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     let environment = scratch.join(".venv");
     python_environment(PYTHON_VERSION, &environment)?;
     let in_venv = |script: &str| format!(". '{}/bin/activate'\n{script}", environment.display());
-    let on_path = format!("PATH=\"{}:$PATH\"", project.bin().display());
+    let on_path = project.on_path();
     let uninstall = in_venv("pip uninstall --yes hulse-broker");
 
     let sample = manual.block("import pulsar")?;
     std::fs::write(scratch.join("test_orders.py"), sample)?;
-    project.run_with_program(scratch, &in_venv(&manual.block("$CHECKOUT")?))?;
+    project.run_with_program(scratch, &in_venv(&manual.block("CHECKOUT")?))?;
     let without_program = r#"PATH=$VIRTUAL_ENV/bin; ! pytest"#;
     let failure = project.run(scratch, &in_venv(without_program))?;
     ensure!(
@@ -120,9 +120,10 @@ fn java(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
         FAST_START.join(" "),
         project.scratch.display()
     );
-    let install = project.manual.block("$CHECKOUT")?;
-    let from_sources = format!("{prepare}\n{install}\nmvn -B test -Dtest=ScopesTest");
-    project.run_with_program(&project.example, &from_sources)?;
+    let install = project.manual.block("CHECKOUT")?;
+    let on_path = project.on_path();
+    let from_sources = format!("{prepare}\n{install}\n{on_path} mvn -B test -Dtest=ScopesTest");
+    project.run(&project.example, &from_sources)?;
 
     fixtures::maven(project.workspace, distribution)?;
     let unpack = format!(
@@ -156,8 +157,14 @@ fn node(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
         "npm install --ignore-scripts; cp example/orders.test.js .; rm -r example; npm run lint";
     project.run(&project.source, lint)?;
 
-    project.run(example, &manual.block("$CHECKOUT")?)?;
+    project.run(example, &manual.block("CHECKOUT")?)?;
     project.run_with_program(example, "npm ci; npm test")?;
+    // npm puts the package's own script named `hulse` first on the path.
+    let on_path = project.on_path();
+    project.run(
+        example,
+        &format!("{on_path} npm exec --no -- hulse --version"),
+    )?;
     project.run(example, "npm uninstall hulse-broker")?;
 
     for package in fixtures::npm(project.workspace, distribution)? {
@@ -177,7 +184,7 @@ fn node(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
 
 fn go(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     project.offer(&fixtures::go(project.workspace, distribution)?)?;
-    let from_sources = project.manual.block("$CHECKOUT")?;
+    let from_sources = project.manual.block("CHECKOUT")?;
     for install in [&from_sources, project.manual.package_command()?] {
         project.run(&project.example, install)?;
         project.run_with_program(&project.example, "go test -mod=mod -count=1 .")?;
@@ -188,11 +195,11 @@ fn go(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
 }
 
 fn rust(project: &Project<'_>, _: &Distribution) -> Result<()> {
-    let on_path = format!("PATH=\"{}:$PATH\"", project.bin().display());
+    let on_path = project.on_path();
     let client = "cargo add --dev --git REPOSITORY_URL hulse-client --no-default-features";
     project.run(&project.example, "sed -i.old /REPOSITORY_/d Cargo.toml")?;
     project.run(&project.example, client)?;
-    let from_sources = project.manual.block("$CHECKOUT")?;
+    let from_sources = project.manual.block("CHECKOUT")?;
     for install in [&from_sources, project.manual.package_command()?] {
         project.run(&project.example, install)?;
         project.run(&project.example, &format!("{on_path} cargo test"))?;
