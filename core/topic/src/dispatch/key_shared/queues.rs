@@ -36,7 +36,7 @@ impl EntrySize {
 }
 
 /// A message in a queue that has a row.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Queued {
     position: Position,
     size: EntrySize,
@@ -46,18 +46,32 @@ struct Queued {
 /// The first message in the queue of a hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct First {
-    position: Position,
-    is_in_backoff: bool,
+    row: Queued,
+    /// How many of the hash are in [`KeyQueues::later`]. With many keys that is mostly 0, which saves
+    /// searching the tree.
+    later_count: u32,
     /// The index of the consumer under which [`KeyQueues::heads`] has it.
     recipient: Option<u32>,
+}
+
+impl First {
+    fn unassigned(row: Queued, later_count: u32) -> First {
+        First {
+            row,
+            later_count,
+            recipient: None,
+        }
+    }
 }
 
 /// Bounded by the unacknowledged deliveries plus the look-ahead limit.
 #[derive(Debug, Default)]
 pub(in crate::dispatch) struct KeyQueues {
-    /// The messages with rows, and whether each is in backoff.
-    queued: BTreeMap<(u16, Position), (EntrySize, bool)>,
-    /// `Invariant:` a hash with packed messages also has one in `queued` that precedes them all.
+    /// The first message of each hash.
+    firsts: ByHash<First>,
+    /// The other messages with rows, and whether each is in backoff.
+    later: BTreeMap<(u16, Position), (EntrySize, bool)>,
+    /// `Invariant:` a hash with packed messages also has one in `firsts` that precedes them all.
     packed: BTreeMap<u16, PackedQueue>,
     packed_len: usize,
     /// Upper bound on the packed messages that have been acknowledged.
@@ -66,8 +80,6 @@ pub(in crate::dispatch) struct KeyQueues {
     unpacking: usize,
     /// The first message of each hash that can be delivered, by the index of its consumer.
     heads: BTreeMap<usize, BTreeSet<(Position, u16)>>,
-    /// The first of each hash in `queued`. Dispatch needs it for every message, and a tree search is slow.
-    firsts: ByHash<First>,
     /// The consumer that the last read ended with.
     last_served: usize,
     /// Beyond this many rows, further messages of the same hashes are packed.
@@ -84,19 +96,40 @@ impl KeyQueues {
 
     /// The messages that are not in backoff. Scans the rows.
     pub fn ready_count(&self) -> usize {
-        let rows = self.queued.values();
-        rows.filter(|(_, is_in_backoff)| !is_in_backoff).count() + self.packed_len
+        let firsts = self
+            .firsts
+            .values()
+            .filter(|first| !first.row.is_in_backoff);
+        let later = self
+            .later
+            .values()
+            .filter(|(_, is_in_backoff)| !is_in_backoff);
+        firsts.count() + later.count() + self.packed_len
     }
 
     /// Memory usage, in rows.
     pub fn weight(&self) -> usize {
-        self.queued.len() + self.packed_len / PACKING_RATIO
+        self.row_count() + self.packed_len / PACKING_RATIO
+    }
+
+    fn row_count(&self) -> usize {
+        self.firsts.len() + self.later.len()
     }
 
     /// The messages with rows of a hash, from a position on.
     fn rows(&self, hash: u16, from: Position) -> impl Iterator<Item = Queued> {
+        let first = self.firsts.get(&hash);
+        let has_later = first.is_some_and(|first| first.later_count > 0);
+        let later = has_later.then(|| self.later_rows(hash, from));
+        let first = first
+            .map(|first| first.row)
+            .filter(|row| row.position >= from);
+        first.into_iter().chain(later.into_iter().flatten())
+    }
+
+    fn later_rows(&self, hash: u16, from: Position) -> impl Iterator<Item = Queued> {
         // An upper bound would cost a second search of the tree.
-        let later = self.queued.range((hash, from)..);
+        let later = self.later.range((hash, from)..);
         let of_hash = later.take_while(move |((other, _), _)| *other == hash);
         of_hash.map(|(&(_, position), &(size, is_in_backoff))| Queued {
             position,
@@ -107,7 +140,7 @@ impl KeyQueues {
 
     /// The first waiting message of a hash.
     pub fn first_of(&self, hash: u16) -> Option<Position> {
-        self.firsts.get(&hash).map(|first| first.position)
+        self.firsts.get(&hash).map(|first| first.row.position)
     }
 
     /// The first message of a hash that is in backoff, and holds up those after it.
@@ -149,49 +182,56 @@ impl KeyQueues {
             .map(|(hash, _)| *hash)
     }
 
-    /// Call [`Self::reassign`] afterwards, as after [`Self::remove`].
+    /// Adds a message that is not queued. Call [`Self::reassign`] afterwards, as after [`Self::remove`]:
+    /// until then, no consumer has a new first message.
     pub fn insert(&mut self, hash: u16, position: Position, size: EntrySize, is_in_backoff: bool) {
-        self.queued.insert((hash, position), (size, is_in_backoff));
-        if self.first_of(hash).is_none_or(|first| position <= first) {
-            let row = Queued {
-                position,
-                size,
-                is_in_backoff,
-            };
-            self.set_first(hash, Some(row));
+        let row = Queued {
+            position,
+            size,
+            is_in_backoff,
+        };
+        let Some(first) = self.firsts.get_mut(&hash) else {
+            self.firsts.insert(hash, First::unassigned(row, 0));
+            return;
+        };
+        first.later_count += 1;
+        let mut follower = row;
+        if position < first.row.position {
+            let old = std::mem::replace(first, First::unassigned(row, first.later_count));
+            self.remove_head(hash, old);
+            follower = old.row;
         }
+        let value = (follower.size, follower.is_in_backoff);
+        self.later.insert((hash, follower.position), value);
     }
 
     pub fn remove(&mut self, hash: u16, position: Position) {
-        self.queued.remove(&(hash, position));
-        if self.first_of(hash) == Some(position) {
-            let next = self.rows(hash, position).next();
-            self.set_first(hash, next);
-        }
-    }
-
-    /// Replaces the first message of a hash. No consumer has the new one before [`Self::reassign`].
-    fn set_first(&mut self, hash: u16, row: Option<Queued>) {
-        let old = match row {
-            Some(row) => {
-                let first = First {
-                    position: row.position,
-                    is_in_backoff: row.is_in_backoff,
-                    recipient: None,
-                };
-                self.firsts.insert(hash, first)
-            }
-            None => by_hash::remove(&mut self.firsts, hash),
+        let Some(first) = self.firsts.get_mut(&hash) else {
+            return;
         };
-        if let Some(old) = old {
-            self.remove_head(hash, old);
+        if position != first.row.position {
+            if self.later.remove(&(hash, position)).is_some() {
+                first.later_count -= 1;
+            }
+            return;
         }
+        let old = *first;
+        self.remove_head(hash, old);
+        if old.later_count == 0 {
+            by_hash::remove(&mut self.firsts, hash);
+            return;
+        }
+        let next = self.later_rows(hash, position).next();
+        let next = next.expect("Invariant: `later_count` counts the rows in `later`");
+        self.later.remove(&(hash, next.position));
+        self.firsts
+            .insert(hash, First::unassigned(next, old.later_count - 1));
     }
 
     fn remove_head(&mut self, hash: u16, first: First) {
         if let Some(at) = first.recipient.map(|at| at as usize)
             && let Some(heads) = self.heads.get_mut(&at)
-            && heads.remove(&(first.position, hash))
+            && heads.remove(&(first.row.position, hash))
             && heads.is_empty()
         {
             self.heads.remove(&at);
@@ -203,7 +243,7 @@ impl KeyQueues {
         let is_last = match self.packed.get(&hash) {
             Some(packed) => packed.ends_before(position),
             None => {
-                self.queued.len() >= self.unpacked_max
+                self.row_count() >= self.unpacked_max
                     && self.first_of(hash).is_some()
                     && self.rows(hash, position).next().is_none()
             }
@@ -265,7 +305,11 @@ impl KeyQueues {
             return;
         };
         let old = *first;
-        let recipient = if first.is_in_backoff { None } else { recipient };
+        let recipient = if first.row.is_in_backoff {
+            None
+        } else {
+            recipient
+        };
         first.recipient = recipient.map(|at| at as u32);
         if *first == old {
             return;
@@ -275,17 +319,15 @@ impl KeyQueues {
             self.heads
                 .entry(at)
                 .or_default()
-                .insert((old.position, hash));
+                .insert((old.row.position, hash));
         }
     }
 
     /// Call after the assignment has changed.
     pub fn reassign_all(&mut self, recipient: impl Fn(u16) -> Option<usize>) {
-        let mut hashes = Vec::from_iter(self.queued.keys().map(|(hash, _)| *hash));
-        hashes.dedup();
-        hashes
-            .into_iter()
-            .for_each(|hash| self.reassign(hash, recipient(hash)));
+        for hash in Vec::from_iter(self.firsts.keys().copied()) {
+            self.reassign(hash, recipient(hash));
+        }
     }
 
     /// What a consumer may receive, in position order, which keeps the order of each key.
@@ -356,15 +398,19 @@ impl KeyQueues {
         expected: BTreeSet<(u16, Position)>,
         recipient: impl Fn(u16) -> Option<usize>,
     ) {
+        let mut queued = BTreeSet::new();
+        let mut rebuilt = KeyQueues::default();
+        for &hash in self.firsts.keys() {
+            for row in self.rows(hash, Position::EARLIEST) {
+                queued.insert((hash, row.position));
+                rebuilt.insert(hash, row.position, row.size, row.is_in_backoff);
+            }
+        }
         // Invariant: the queues have the table's ready and backed-off messages.
         assert!(
-            self.queued.keys().eq(&expected),
+            queued == expected && self.row_count() == expected.len(),
             "the queues of keys do not match the table"
         );
-        let mut rebuilt = KeyQueues::default();
-        for (&(hash, position), &(size, is_in_backoff)) in &self.queued {
-            rebuilt.insert(hash, position, size, is_in_backoff);
-        }
         rebuilt.reassign_all(recipient);
         // Invariant: each hash is indexed under its recipient.
         assert!(
