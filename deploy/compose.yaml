@@ -4,7 +4,7 @@
 name: hulse
 
 x-hulse: &hulse
-  image: ${HULSE_IMAGE:-hulse:0.2.0}
+  image: ${HULSE_IMAGE:-hulse:0.3.0}
   restart: unless-stopped
   # Docker's default. Podman 4.3 would kill at once.
   stop_grace_period: 10s

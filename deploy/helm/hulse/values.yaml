@@ -1,5 +1,5 @@
 # The image that `cargo xtask dist` builds, pushed to a registry that the cluster can reach.
-image: hulse:0.2.0
+image: hulse:0.3.0
 imagePullPolicy: ""
 imagePullSecrets: []
 
