@@ -13,7 +13,11 @@ use xtask::report::Report;
 use xtask::run::{LONG_TIMEOUT, run_checked};
 use xtask::workspace::Workspace;
 
-const RELEASES: [&str; 2] = [release::FIRST_CLUSTER, release::FIRST_TRANSACTIONS];
+const RELEASES: [&str; 3] = [
+    release::FIRST_CLUSTER,
+    release::FIRST_TRANSACTIONS,
+    release::BEFORE_GENERATE,
+];
 
 const BOOKIE_SETTINGS: [&str; 3] = ["zkTimeout=4000", "gcWaitTime=2000", "hulse.segmentSizeMb=1"];
 
