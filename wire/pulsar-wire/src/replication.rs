@@ -20,8 +20,9 @@ pub const SOURCE_POSITION_PROPERTY: &str = "__MSG_PROP_REPL_SOURCE_POSITION";
 pub const OWN_SEQUENCE_ID_PROPERTY: &str = "hulse.own-sequence-id";
 
 /// The field of MessageMetadata in which one Hulse broker tells another where an entry comes from.
-/// It is no property, so that applications can neither see, set nor copy it.
-pub const STAMP_FIELD: u32 = 1001;
+/// It is no property, so that applications can neither see, set nor copy it. Field 1001 is a dead
+/// letter's origin, which the same entry can have.
+pub const STAMP_FIELD: u32 = 1002;
 
 /// The bits of the edge link's sequence ids that hold the entry id.
 const ENTRY_BITS: u32 = 28;
