@@ -22,6 +22,7 @@ pub(crate) use state::State;
 pub(crate) use transport::Connector;
 pub(crate) use watches::TopicWatch;
 
+use crate::channel::Receiver;
 use crate::gateway::Dialer;
 use crate::message_id::Origin;
 use crate::producer::PendingSend;
@@ -215,13 +216,9 @@ pub(crate) fn start(
     (handle, async move { result.await.unwrap_or_else(closed) })
 }
 
-pub(crate) fn channel() -> (
-    DriverHandle,
-    mpsc::UnboundedReceiver<Command>,
-    watch::Sender<()>,
-) {
+pub(crate) fn channel() -> (DriverHandle, Receiver<Command>, watch::Sender<()>) {
     static NEXT_ID: AtomicU32 = AtomicU32::new(0);
-    let (commands, receiver) = mpsc::unbounded_channel();
+    let (commands, receiver) = crate::channel::unbounded();
     let (reconnected, reconnects) = watch::channel(());
     let handle = DriverHandle {
         commands,
@@ -236,7 +233,7 @@ pub(crate) fn channel() -> (
 struct Driver {
     settings: Settings,
     state: State,
-    commands: mpsc::UnboundedReceiver<Command>,
+    commands: Receiver<Command>,
     received: Vec<Command>,
     effects: Vec<ClientEffect>,
     links: BTreeMap<ConnectionId, Link>,

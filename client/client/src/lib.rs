@@ -58,6 +58,7 @@
 //! Without its feature, `Tls` or `OAuth2` does not compile, and any other use is an error that names the
 //! feature. A Zstandard or encrypted message is then [unreadable](OnUnreadable).
 
+mod channel;
 mod client;
 mod closing;
 mod cluster;

@@ -86,7 +86,7 @@ impl<S: Schema> TableViewBuilder<S> {
     {
         let reader = self.1.open().await?;
         let (sender, table) = watch::channel(Ok(HashMap::new()));
-        let (requests, mut receiver) = mpsc::unbounded_channel();
+        let (requests, mut receiver) = crate::channel::unbounded();
         let reconnects = self.0.driver().reconnects();
         self.0.spawn(async move {
             let follower = Follower {

@@ -4,6 +4,7 @@ use super::assembly::Original;
 use super::budget::{Charge, Use};
 use super::unpack::take_single;
 use super::{Delivery, Envelope, Options, Queue};
+use crate::channel::{self, Receiver};
 use crate::client::parse_topic;
 use crate::producer::Draft;
 use crate::util::{lock, set_property, unix_millis};
@@ -17,7 +18,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Mutex, oneshot};
 
 /// Dead letters that are published together.
@@ -161,8 +162,8 @@ pub(crate) enum Letter {
 }
 
 impl Mailbox {
-    pub fn new(queue: Arc<Queue>) -> (Mailbox, UnboundedReceiver<Letter>) {
-        let (letters, receiver) = unbounded_channel();
+    pub fn new(queue: Arc<Queue>) -> (Mailbox, Receiver<Letter>) {
+        let (letters, receiver) = channel::unbounded();
         (Mailbox { queue, letters }, receiver)
     }
 
@@ -278,7 +279,7 @@ impl DeadLetters {
     }
 
     /// Moves the messages of a `Mailbox`. One that cannot be moved is redelivered.
-    pub async fn run(&self, queue: &Queue, letters: &mut UnboundedReceiver<Letter>) {
+    pub async fn run(&self, queue: &Queue, letters: &mut Receiver<Letter>) {
         let mut group = Vec::new();
         while letters.recv_many(&mut group, GROUP_MAX).await > 0 {
             let mut receipts: Vec<(&Envelope, Result<Vec<Receipt>>)> = Vec::new();

@@ -5,6 +5,7 @@ use super::dead_letter::{DeadLetters, Letter};
 use super::topics::Topics;
 use super::writer_schemas::WriterSchemas;
 use super::{Mailbox, Options, Queue, Subscription, Unpacker, coverage, timers};
+use crate::channel::{self, Receiver};
 use crate::client::{BACKOFF_MAX, CloseSignal, DiscoveryTimer};
 use crate::closing::{Claim, Claimed};
 use crate::driver::Reply;
@@ -17,7 +18,7 @@ use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) enum Operation {
@@ -73,7 +74,7 @@ pub(super) async fn start(
     let schemas = needs_writer_schema.then(|| WriterSchemas::new(client.clone(), queue.clone()));
     let unpacker = Unpacker::new(queue.clone(), options.clone(), schemas, mailbox.clone());
     let planner = |staging| Planner::new(staging, &options.subscription, options.prefetch_messages);
-    let (discoveries, discovery_requests) = unbounded_channel();
+    let (discoveries, discovery_requests) = channel::unbounded();
     let subscription = Arc::new(Subscription {
         discoveries,
         consumer_name: (options.name.clone()).unwrap_or_else(|| format!("{:05x}", random() >> 44)),
@@ -95,7 +96,7 @@ pub(super) async fn start(
     let is_exclusive =
         options.subscription_type == SubscriptionType::Exclusive && !options.is_reader;
     let (claim, claimed) = client.claim(name, is_exclusive);
-    let (operations, receiver) = unbounded_channel();
+    let (operations, receiver) = channel::unbounded();
     let (started, result) = Reply::new();
     let supervisor = Supervisor {
         subscription: subscription.clone(),
@@ -119,7 +120,7 @@ struct Supervisor {
     subscription: Arc<Subscription>,
     topics: Topics,
     discovery: DiscoveryTimer,
-    discovery_requests: UnboundedReceiver<Reply<()>>,
+    discovery_requests: Receiver<Reply<()>>,
     claimed: Claimed,
     _ends_queue: EndsQueue,
 }
@@ -137,8 +138,8 @@ impl Supervisor {
     async fn run(
         mut self,
         started: Reply<()>,
-        mut operations: UnboundedReceiver<(Operation, Reply<()>)>,
-        mut letters: UnboundedReceiver<Letter>,
+        mut operations: Receiver<(Operation, Reply<()>)>,
+        mut letters: Receiver<Letter>,
         mut client_close: CloseSignal,
     ) {
         let subscription = &*self.subscription.clone();
@@ -255,7 +256,7 @@ impl Supervisor {
 /// Returns when the consumer is to be closed, with the reply for that.
 async fn run_operations(
     subscription: &Subscription,
-    operations: &mut UnboundedReceiver<(Operation, Reply<()>)>,
+    operations: &mut Receiver<(Operation, Reply<()>)>,
 ) -> Option<Reply<()>> {
     loop {
         match operations.recv().await? {

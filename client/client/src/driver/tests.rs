@@ -2,6 +2,7 @@
 //! failures, receives, window changes and reconnects.
 
 use super::{Command, Reply, State, channel};
+use crate::channel::Receiver;
 use crate::consumer::{Mailbox, Options, Partition, Queue, Unpacker, Use};
 use crate::{OnUnreadable, SubscriptionType};
 use bytes::Bytes;
@@ -20,7 +21,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::sync::mpsc::UnboundedReceiver;
 
 const WINDOW_MAX: u32 = 12;
 
@@ -74,7 +74,7 @@ struct Setup {
 struct World {
     setup: Setup,
     state: State,
-    commands: UnboundedReceiver<Command>,
+    commands: Receiver<Command>,
     partition: Arc<Partition>,
     unpacker: Unpacker,
     /// The broker's count for the current incarnation, if there is one.

@@ -4,6 +4,7 @@
 use super::batcher::Batcher;
 use super::options::Options;
 use super::receipt::Pending;
+use crate::channel::{self, Receiver};
 use crate::client::{CloseSignal, DiscoveryTimer, parse_topic};
 use crate::closing::{Claim, Claimed};
 use crate::driver::Reply;
@@ -15,7 +16,7 @@ use hulse_pulsar_wire::client::CreateProducer;
 use hulse_pulsar_wire::proto::ProducerAccessMode;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::sleep;
 
@@ -108,7 +109,7 @@ pub(super) async fn start(client: Client, mut options: Options) -> Result<Handle
         pending,
         batch_opened: Notify::new(),
     });
-    let (closes, close_requests) = unbounded_channel();
+    let (closes, close_requests) = channel::unbounded();
     let (started, result) = Reply::new();
     let supervisor = Supervisor {
         discovery: client.discovery_timer(),
@@ -162,7 +163,7 @@ impl Supervisor {
     async fn run(
         mut self,
         started: Reply<()>,
-        mut close_requests: UnboundedReceiver<Reply<()>>,
+        mut close_requests: Receiver<Reply<()>>,
         mut client_close: Option<CloseSignal>,
     ) {
         let shared = self.shared.clone();
