@@ -28,7 +28,7 @@ pub(crate) struct Participation {
     waiting: BTreeMap<TxnId, Waiting>,
     /// Cumulative acks that would cover the messages of a waiting one, in order.
     behind: Vec<(SessionId, TopicCommand)>,
-    /// Outcomes that wait for an append or a seek to complete.
+    /// Outcomes that wait for an append or a seek to complete, or for the index of chunked messages.
     deferred: BTreeMap<TxnId, Outcome>,
     /// The pending `StoreCommits` of each coordinator, with the buffer's record that it needs.
     storing: BTreeMap<u64, (Caller, u64, CursorBarrier)>,

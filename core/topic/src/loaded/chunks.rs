@@ -3,7 +3,9 @@
 use super::{LoadedTopic, Phase};
 use crate::admission_queue::{AdmissionRequest, WaitsFor};
 use crate::context::{ClientKey, Context};
+use crate::dispatch::Dispatcher;
 use hulse_chunks::Chunk;
+use hulse_events::transactions::TxnId;
 use hulse_events::{AdminOp, Control, ErrorCode, LogError, Publish, SeekTarget, StoredEntry};
 use hulse_model::Position;
 use hulse_transactions::Buffer;
@@ -131,14 +133,30 @@ impl LoadedTopic {
                         control: Control::Skip(target, _),
                         ..
                     } => is_unknown(*target),
-                    AdminOp::Transaction(_) => self.subscriptions.iter().any(|it| {
-                        let held = it.cursor().pending_acks().and_then(|all| all.cumulative());
-                        held.is_some_and(|(_, to)| !it.dispatcher().has_read(to) && is_unknown(to))
-                    }),
+                    AdminOp::Transaction(_) => {
+                        let mut all = self.subscriptions.iter();
+                        all.any(|it| {
+                            unread_cumulative_ack(it.dispatcher()).is_some_and(&mut is_unknown)
+                        })
+                    }
                     _ => false,
                 },
                 _ => false,
             }
+    }
+
+    /// Whether the outcome of a transaction waits for the same. Until then, its acks could take a part of a message.
+    pub(super) fn outcome_awaits_chunks(&self, id: TxnId, ctx: &mut Context<'_>) -> bool {
+        let Some(index) = self.ledgers.chunks() else {
+            return false;
+        };
+        let mut is_unknown =
+            |target| ctx.must_look_around(target, Some(index), self.ledgers.entry_ranges());
+        let all = self.subscriptions.iter();
+        all.filter(|it| it.dispatcher().has_acks_of(id)).any(|it| {
+            index.is_replaying()
+                || unread_cumulative_ack(it.dispatcher()).is_some_and(&mut is_unknown)
+        })
     }
 
     pub(super) fn on_chunks_read(
@@ -167,6 +185,12 @@ impl LoadedTopic {
             self.retry_admissions(|pending| pending.waits_for == WaitsFor::Log, ctx);
         }
     }
+}
+
+/// The end of the cumulative ack that a transaction holds, unless the subscription has read that far since its load.
+fn unread_cumulative_ack(dispatcher: &Dispatcher) -> Option<Position> {
+    let (_, held_to) = dispatcher.cursor().pending_acks()?.cumulative()?;
+    (!dispatcher.has_read(held_to)).then_some(held_to)
 }
 
 fn chunk_of(publish: &Publish) -> Option<Chunk> {

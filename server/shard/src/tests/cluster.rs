@@ -50,6 +50,8 @@ struct Cluster {
     lacks_bookies: bool,
     /// Reads that start at this entry report it as corrupt.
     corrupt: Option<Position>,
+    /// Reads that start at this entry fail for now.
+    unavailable: Option<Position>,
     /// The quorum and `component` or `pulsar/cursor` property of each created ledger.
     created: Vec<(Option<Quorum>, String)>,
     /// The compacted ledgers that were ever created.
@@ -91,6 +93,7 @@ impl Cluster {
             is_metadata_down: false,
             lacks_bookies: false,
             corrupt: None,
+            unavailable: None,
             created: Vec::new(),
             compacted_ids: Vec::new(),
             entries_read: 0,
@@ -236,6 +239,11 @@ impl Cluster {
                     ledger,
                     result,
                 };
+            }
+            LedgerRequest::Read { ledger, first, .. }
+                if self.unavailable == Some(Position::new(ledger, first)) =>
+            {
+                return request.failed(LedgerError::Io("its bookies are down".to_owned()));
             }
             LedgerRequest::Read {
                 op_id,

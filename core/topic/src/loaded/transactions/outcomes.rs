@@ -35,6 +35,7 @@ impl LoadedTopic {
     pub(super) fn apply_outcome(&mut self, id: TxnId, outcome: Outcome, ctx: &mut Context<'_>) {
         if self.participation().resolver().is_appending(id)
             || self.subscriptions.is_resetting_with(id)
+            || self.outcome_awaits_chunks(id, ctx)
         {
             return self.participation().defer(id, outcome);
         }

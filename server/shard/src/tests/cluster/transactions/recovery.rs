@@ -116,6 +116,52 @@ fn plain_messages_during_the_first_record_and_the_recovery_are_delivered() {
     assert_eq!((sent.len(), cluster.consume(A)), (4, sent));
 }
 
+/// The topic asks for the outcome itself, while it does not know yet that the ack lies within a message.
+#[test]
+fn a_commit_after_a_load_waits_for_the_index_of_chunked_messages() {
+    let mut cluster = cluster_with(B, |_| {});
+    let send_chunk = |cluster: &mut Cluster, index| {
+        let chunk = message(0, |it| {
+            (it.uuid, it.chunk_id, it.num_chunks_from_msg) =
+                (Some("u".to_owned()), Some(index), Some(2))
+        });
+        receipts(&cluster.send(A, chunk))[0]
+    };
+    let (id, first) = (cluster.open(), send_chunk(&mut cluster, 0));
+    let plain = cluster.publish(A, 1);
+    assert_eq!(cluster.connect(Exclusive), [plain]);
+    let ack = TxnAck {
+        request_id: 7,
+        consumer_id: 2,
+        transaction: using(id),
+        kind: AckKind::Cumulative,
+        is_in_order: false,
+        ids: vec![(
+            AckId {
+                position: plain,
+                remaining: None,
+            },
+            BatchSize::AtMost(0),
+        )],
+    };
+    cluster.send(A, TopicCommand::TransactionalAck(Box::new(ack)));
+    cluster.forward(A);
+    let last = send_chunk(&mut cluster, 1);
+    cluster.coordinate(end(id, true));
+    cluster.crash();
+
+    cluster.unavailable = Some(first);
+    cluster.try_producer(A);
+    cluster.forward(A);
+    cluster.unavailable = None;
+    cluster.advance(A, 5_000);
+    assert_eq!(cluster.backlog_of("sub"), 2);
+    let mut delivered = cluster.connect(Exclusive);
+    // A chunked message first waits for the acks that a consumer may have kept over a reconnect.
+    delivered.extend(positions(&cluster.advance(A, 5_000)));
+    assert_eq!(delivered, [first, last]);
+}
+
 #[test]
 fn a_damaged_replayed_entry_closes_the_topic_unless_it_may_be_skipped() {
     for skip in [false, true] {
