@@ -34,14 +34,7 @@ impl Dispatcher {
         if !view.entry_ranges.contains(position) || self.cursor.is_acked(position, view) {
             return;
         }
-        let was_forgotten = self.forgotten.contains(consumer);
         let attempts = self.note_dropped(position, consumer);
-        if !was_forgotten && self.forgotten.contains(consumer) {
-            ctx.report(format!(
-                "{}: subscription '{}' has too many damaged deliveries to remember, and refuses a consumer's cumulative acks: close that consumer and subscribe again",
-                view.topic, self.name
-            ));
-        }
         self.damaged.distrust_next_ack(position, consumer);
         let is_incomplete = view
             .message(position)

@@ -42,6 +42,12 @@ impl Dispatcher {
             self.discard_fragments(view, ctx);
         }
         self.store_damaged(view);
+        if self.forgotten.take_unreported() {
+            ctx.report(format!(
+                "{}: subscription '{}' has too many damaged deliveries or aborts to remember, and refuses a consumer's cumulative acks: close that consumer and subscribe again",
+                view.topic, self.name
+            ));
+        }
         let is_polled = self.mode.is_shared() && !self.consumers.is_empty();
         self.delayed
             .update(is_polled, self.cursor.get_mut(), view, ctx.now);

@@ -16,47 +16,67 @@ const CONSUMERS_MAX: usize = 1000;
 
 const PREFIX: &str = "hulse.damaged.forgotten.";
 
-/// For each such consumer, the last entry that its acks might have to leave.
 #[derive(Debug)]
-pub(super) struct ForgottenConsumers(BTreeMap<Identity, Position>);
+pub(super) struct ForgottenConsumers {
+    /// For each such consumer, the last entry that its acks might have to leave.
+    refused_to: BTreeMap<Identity, Position>,
+    /// A consumer was added, and the operator has not been told yet.
+    is_unreported: bool,
+}
 
 impl ForgottenConsumers {
     pub fn load(cursor: &Cursor) -> ForgottenConsumers {
         let keys = cursor.properties().keys();
-        ForgottenConsumers(keys.filter_map(|key| parse(key)).collect())
+        ForgottenConsumers {
+            refused_to: keys.filter_map(|key| parse(key)).collect(),
+            is_unreported: false,
+        }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.refused_to.is_empty()
     }
 
     pub fn contains(&self, consumer: Identity) -> bool {
-        self.0.contains_key(&consumer)
+        self.refused_to.contains_key(&consumer)
     }
 
     /// Refuses the consumer's cumulative acks until all entries up to `last` are acknowledged.
     pub fn add(&mut self, consumer: Identity, last: Position, cursor: &mut Cursor) {
-        if self.0.get(&consumer).is_some_and(|known| *known >= last) {
+        if self
+            .refused_to
+            .get(&consumer)
+            .is_some_and(|known| *known >= last)
+        {
             return;
         }
+        self.is_unreported |= !self.contains(consumer);
         self.remove(consumer, cursor);
-        if self.0.len() >= CONSUMERS_MAX
-            && let Some((&oldest, _)) = self.0.iter().min_by_key(|(_, last)| **last)
+        if self.refused_to.len() >= CONSUMERS_MAX
+            && let Some((&oldest, _)) = self.refused_to.iter().min_by_key(|(_, last)| **last)
         {
             self.remove(oldest, cursor);
         }
-        self.0.insert(consumer, last);
+        self.refused_to.insert(consumer, last);
         cursor.set_property(&property(consumer, last), Some(1));
     }
 
+    /// Whether a consumer was added since the last call.
+    pub fn take_unreported(&mut self) -> bool {
+        std::mem::take(&mut self.is_unreported)
+    }
+
     pub fn remove(&mut self, consumer: Identity, cursor: &mut Cursor) {
-        if let Some(last) = self.0.remove(&consumer) {
+        if let Some(last) = self.refused_to.remove(&consumer) {
             cursor.set_property(&property(consumer, last), None);
         }
     }
 
     pub fn on_acked_before(&mut self, first_unacked: Position, cursor: &mut Cursor) {
-        for (consumer, last) in self.0.extract_if(.., |_, last| *last < first_unacked) {
+        for (consumer, last) in self
+            .refused_to
+            .extract_if(.., |_, last| *last < first_unacked)
+        {
             cursor.set_property(&property(consumer, last), None);
         }
     }
@@ -71,3 +91,6 @@ fn parse(property: &str) -> Option<(Identity, Position)> {
     let mut next = || numbers.next()?.parse().ok();
     Some((Identity(next()?), Position::new(next()?, next()?)))
 }
+
+#[cfg(test)]
+mod tests;

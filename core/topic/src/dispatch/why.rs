@@ -139,6 +139,7 @@ impl Dispatcher {
         let delivered = |consumer: &Consumer, left| Reason::Delivered {
             to: consumer.name.clone(),
             left,
+            is_refused: self.forgotten.contains(consumer.identity),
         };
         let has_passed = self.is_single_active() && position <= self.reader.offered_to();
         Some(match row.map_or(State::Unread, |row| row.state) {

@@ -210,3 +210,48 @@ fn that_refusal_ends_with_the_consumer_or_with_the_acks_of_what_it_has_dropped()
         assert_eq!(fixture.backlog(), 0, "{is_closed}");
     }
 }
+
+#[test]
+fn why_names_that_refusal() {
+    let fixture = beyond_the_limit();
+    let why = fixture.topic.why("sub", Some(at(1002)), fixture.now());
+    let why = why.unwrap();
+    assert_eq!(why.reason, "delivered");
+    assert!(why.text.contains("cumulative acks are refused"), "{why:?}");
+}
+
+#[test]
+fn that_refusal_outlasts_a_seek_unless_it_passes_what_was_dropped() {
+    for crashes in [false, true] {
+        for (target, saves_to_fail, backlog) in [(0, 0, 1003), (1002, 1, 1003), (1002, 0, 0)] {
+            let mut fixture = beyond_the_limit();
+            fixture.advance(2000);
+            fixture.log.saves_to_fail = saves_to_fail;
+            fixture.seek(1, SeekTarget::Id(at(target), None));
+            if crashes {
+                fixture.advance(2000);
+                fixture.crash();
+            }
+            fixture.consumer(1, 1, Exclusive);
+            fixture.flow(1, 1, 1003);
+            fixture.ack_with(1, 1, None, AckKind::Cumulative, at(1002), None);
+            assert_eq!(
+                fixture.backlog(),
+                backlog,
+                "{target} {saves_to_fail} {crashes}"
+            );
+        }
+    }
+}
+
+#[test]
+fn that_refusal_ends_with_the_subscription() {
+    let mut fixture = beyond_the_limit();
+    fixture.advance(2000);
+    fixture.unsubscribe(1, false);
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 2000);
+    fixture.publish_many(1);
+    fixture.ack_with(1, 1, None, AckKind::Cumulative, at(1003), None);
+    assert_eq!(fixture.backlog(), 0);
+}

@@ -27,6 +27,8 @@ pub(crate) enum Reason {
     Delivered {
         to: String,
         left: u32,
+        /// The subscription takes no cumulative ack from that consumer.
+        is_refused: bool,
     },
     /// The subscription is being created, reset or deleted.
     Busy {
@@ -305,10 +307,19 @@ impl Display for Reason {
             Reason::FilterPending => {
                 write!(out, "it is waiting to be evaluated by the entry filter")
             }
-            Reason::Delivered { to, left: 1 } => {
+            Reason::Delivered {
+                to,
+                is_refused: true,
+                ..
+            } => write!(
+                out,
+                "consumer '{to}' has it, and its cumulative acks are refused after too many damaged deliveries or \
+                 aborts; close that consumer and subscribe again"
+            ),
+            Reason::Delivered { to, left: 1, .. } => {
                 write!(out, "consumer '{to}' has it and has not acknowledged it")
             }
-            Reason::Delivered { to, left } => write!(
+            Reason::Delivered { to, left, .. } => write!(
                 out,
                 "consumer '{to}' has it and has not acknowledged {left} messages of it"
             ),
