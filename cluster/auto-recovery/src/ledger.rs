@@ -468,6 +468,10 @@ impl Ledger {
         StoredLedger { id, version, value }.decode()
     }
 
+    pub(crate) fn created_ms(&self) -> u64 {
+        u64::try_from(self.metadata.ctime()).unwrap_or(0)
+    }
+
     /// Stores a [sibling](Ledger::sibling), closed at this end.
     pub(crate) async fn create(&self, store: &Store, end: End) -> Result<(), Error> {
         let closed = metadata::closed(self.metadata.clone(), end.entries - 1, end.length);

@@ -15,7 +15,7 @@ use hulse_model::{Position, WallTime, paths};
 use hulse_schema_registry::formats::Locator;
 use hulse_transactions::Buffer;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The label of a schema's ledger is this and the schema's id.
 pub const SCHEMA_LABEL: &str = "schemaId ";
@@ -30,8 +30,7 @@ pub async fn keep_newer_schemas(
     listed: &[i64],
     is_dry_run: bool,
 ) -> Result<BTreeSet<i64>, Error> {
-    let topics = references.of_kind(Kind::Topic);
-    let mut ids: BTreeSet<String> = topics.filter_map(|(path, _)| schema_id(path)).collect();
+    let mut topics_created_ms = creation_times_by_schema_id(references);
     let (unusable, mut kept) = (survey.unusable(), BTreeSet::new());
     let is_usable = |ledger: &i64| {
         survey.salvage.contains_key(ledger)
@@ -43,7 +42,10 @@ pub async fn keep_newer_schemas(
         let Some(id) = newest.label.strip_prefix(SCHEMA_LABEL) else {
             continue;
         };
-        let (true, Ok(mut later)) = (ids.contains(id), Locator::up_to(ledger, &newest.body)) else {
+        let Some(&topic_created_ms) = topics_created_ms.get(id) else {
+            continue;
+        };
+        let Ok(mut later) = Locator::up_to(ledger, &newest.body) else {
             continue;
         };
         let path = pulsar.pulsar_path(&paths::schema(id));
@@ -51,6 +53,11 @@ pub async fn keep_newer_schemas(
         let mut old = old
             .and_then(|(value, _)| Locator::decode(&value).ok())
             .unwrap_or_default();
+        // Without a history to continue, it may be the schema of an earlier topic of that name.
+        let follows_topic = topic_created_ms > 0 && newest.created_ms() >= topic_created_ms;
+        if !newest.is_current && old.locations.is_empty() && !follows_topic {
+            continue;
+        }
         // A lost version must not free the numbers of those after it.
         for locator in [&mut old, &mut later] {
             locator
@@ -60,7 +67,8 @@ pub async fn keep_newer_schemas(
         let locator = match old.continued_by(&later) {
             Some(locator) => locator,
             // The old versions were deleted with the topic that had the name before.
-            None if new_topics.restarts_schema(id)
+            None if newest.is_current
+                && new_topics.restarts_schema(id)
                 && ledgers(&later).first() > ledgers(&old).last() =>
             {
                 later
@@ -68,23 +76,36 @@ pub async fn keep_newer_schemas(
             None => continue,
         };
         let all = ledgers(&locator);
-        ids.remove(id);
+        topics_created_ms.remove(id);
         if !is_dry_run {
             let mut replaced = ledgers(&old);
             replaced.retain(|ledger| !all.contains(ledger));
             if !replaced.is_empty() {
                 note_droppable(store, replaced).await?;
             }
-            pulsar
-                .write(&path, locator.encode(), Expect::Anything)
-                .await?;
+            // In this order, because a repetition takes a listed version without metadata for a deleted one.
             for version in all.iter().filter_map(|it| survey.salvage.get(it)) {
                 version.keep(store).await?;
             }
+            pulsar
+                .write(&path, locator.encode(), Expect::Anything)
+                .await?;
         }
         kept.extend(all);
     }
     Ok(kept)
+}
+
+/// When the topic of each schema id was created, or its first partition.
+fn creation_times_by_schema_id(references: &References) -> BTreeMap<String, u64> {
+    let mut times = BTreeMap::new();
+    for (path, _) in references.of_kind(Kind::Topic) {
+        if let (Some(id), Some(created_ms)) = (schema_id(path), references.created_ms(path)) {
+            let earliest = times.entry(id).or_insert(created_ms);
+            *earliest = created_ms.min(*earliest);
+        }
+    }
+    times
 }
 
 /// The schema id of the topic whose key is `…/tenant/namespace/persistent/name`.

@@ -6,7 +6,7 @@ use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
 use hulse_auto_recovery::{Error, Store};
 use hulse_events::cursor_role::{CursorRole, OnRestore};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
-use hulse_managed_ledger::formats::label::{Contents, Label, cluster_tag};
+use hulse_managed_ledger::formats::label::{Birth, Contents, Label, cluster_tag};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::name::url_encode;
 use hulse_model::paths::{CLUSTER_MARKER, CLUSTERS, MANAGED_LEDGERS, TAKEOVER};
@@ -37,6 +37,8 @@ pub struct Reference {
     empty: Vec<i64>,
     /// For a partition: see [`LedgerList::partitions`].
     partitions: u32,
+    /// The key's version in the store, if it was read from there.
+    version: Option<i64>,
 }
 
 impl Reference {
@@ -78,6 +80,7 @@ impl Reference {
             compacting,
             empty,
             partitions,
+            version: None,
         })
     }
 
@@ -98,6 +101,16 @@ impl Reference {
         let is_known = self.all.contains(&ledger) || self.empty.contains(&ledger);
         let is_new = !is_known || self.compacting == Some(ledger);
         self.latest.map(|latest| Some(ledger) > latest && is_new)
+    }
+
+    /// Whether a complete compacted ledger that follows the topic's own cannot be a view that was deleted before
+    /// the backup. Such a deletion leaves no view, and writes the list after that ledger's `birth`.
+    fn has_not_deleted_view(&self, birth: Birth) -> bool {
+        let [_, compacted] = self.latest;
+        compacted.is_some()
+            || self
+                .version
+                .is_some_and(|version| version <= birth.list_version)
     }
 
     /// Whether the topic has listed a later ledger of entries, after which it cannot list this one.
@@ -159,9 +172,13 @@ impl References {
             for batch in paths.chunks(BATCH_LEDGERS) {
                 let found = batch.iter().zip(pulsar.get_all(batch.to_vec()).await?);
                 for (path, found) in found {
-                    let Some((value, _)) = found else { continue };
+                    let Some((value, stat)) = found else { continue };
+                    let version = Some(stat.version);
                     match Reference::parse(kind, path, &value) {
-                        Some(reference) => references.push(reference),
+                        Some(reference) => references.push(Reference {
+                            version,
+                            ..reference
+                        }),
                         None => has_unreadable |= kind != Kind::Schema,
                     }
                 }
@@ -309,7 +326,10 @@ impl References {
         let [entries, compacted] = topic.is_followed_by(ledger);
         match &label.contents {
             Contents::Entries => entries.then_some(path),
-            Contents::Compacted => (compacted && is_current).then_some(path),
+            Contents::Compacted => {
+                let is_newer = is_current || topic.has_not_deleted_view(label.birth);
+                (compacted && is_newer).then_some(path)
+            }
             Contents::Cursor(name) => {
                 let path = format!("{path}/{}", url_encode(name));
                 let is_later = match self.get(&path) {

@@ -74,7 +74,7 @@ pub async fn run(
     let referred = references.ledgers();
     let is_wanted =
         |ledger, label: &str, is_current| match label.starts_with(reconcile::SCHEMA_LABEL) {
-            true => is_current && !referred.contains(&ledger),
+            true => !referred.contains(&ledger),
             false => {
                 roll_forward::target(pulsar, &references, (ledger, label), is_current).is_some()
                     || is_current

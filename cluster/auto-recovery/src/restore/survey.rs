@@ -59,10 +59,19 @@ pub struct Salvage {
     pub first_body: Option<Bytes>,
     /// Where it ends.
     pub end: End,
+    /// It cannot be one that was deleted before the backup. Another may yet be newer, because a ledger gets its
+    /// id before its metadata.
+    pub is_current: bool,
     ledger: Ledger,
 }
 
 impl Salvage {
+    /// When it was created, by its broker's clock, in milliseconds since 1970. It is 0 if that is unknown.
+    #[must_use]
+    pub fn created_ms(&self) -> u64 {
+        self.ledger.created_ms()
+    }
+
     /// Gives it metadata, unless it has some. Auto-recovery then completes the copies.
     pub async fn keep(&self, store: &Store) -> Result<(), Error> {
         self.ledger.create(store, self.end).await?;
@@ -114,7 +123,13 @@ impl Survey {
     }
 
     /// Offers a ledger for keeping, unless it is empty or has lost entries.
-    async fn add_salvage(&mut self, search: &mut Search<'_>, ledger: Ledger, label: String) {
+    async fn add_salvage(
+        &mut self,
+        search: &mut Search<'_>,
+        ledger: Ledger,
+        label: String,
+        is_current: bool,
+    ) {
         let found = search.last_entry(&ledger).await;
         let has_lost_entries = self.ends.contains_key(&ledger.id);
         if !has_lost_entries && let Some((end, body)) = found {
@@ -127,6 +142,7 @@ impl Survey {
                 label,
                 body,
                 end,
+                is_current,
                 ledger,
             };
             self.salvage.insert(salvage.ledger.id, salvage);
@@ -281,7 +297,7 @@ pub async fn survey(
                 let is_unlabelled = inventory.summary(id).label.is_empty();
                 if open.contains_key(&id) && is_unlabelled && is_wanted(id, &stored.label(), true) {
                     let (ledger, label) = (stored.decode()?, stored.label());
-                    survey.add_salvage(search, ledger, label).await;
+                    survey.add_salvage(search, ledger, label, true).await;
                 }
             }
         }
@@ -294,16 +310,15 @@ pub async fn survey(
         .map(|id| inventory.summary(id))
     {
         let is_listed = listed.binary_search(&held.id).is_ok();
-        // Unlisted ledgers with lower ids were deleted before the backup.
+        // Unlisted ledgers with lower ids were deleted before the backup, or were being created during it.
         let is_newer = !is_listed && held.id > newest_of_backup;
         // A bookie that has only fenced it has no fingerprint.
         let fingerprints = || inventory.copies(held.id).iter().map(|it| it.1.fingerprint);
         let created = fingerprints()
             .max_by_key(|it| it.0)
             .filter(|own| fingerprints().all(|it| !it.conflicts_with(*own)));
-        if let Some(created) =
-            created.filter(|_| is_wanted(held.id, &held.label, is_listed || is_newer))
-        {
+        let is_current = is_listed || is_newer;
+        if let Some(created) = created.filter(|_| is_wanted(held.id, &held.label, is_current)) {
             let ledger = match StoredLedger::read(store, held.id).await? {
                 Some(stored) => stored.decode()?,
                 None => {
@@ -314,7 +329,9 @@ pub async fn survey(
             if !is_dry_run && !is_listed {
                 search.fence(&ledger).await;
             }
-            survey.add_salvage(search, ledger, held.label.clone()).await;
+            survey
+                .add_salvage(search, ledger, held.label.clone(), is_current)
+                .await;
         }
         if is_newer && held.entries > 0 {
             survey.report(held.id, held.label, Loss::Newer, Some(held.entries));

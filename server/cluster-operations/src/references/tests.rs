@@ -1,4 +1,6 @@
 use super::*;
+use hulse_metadata_store::SharedStore;
+use hulse_model::metadata::Stat;
 
 #[test]
 fn a_compaction_that_ran_during_the_backup_is_kept() {
@@ -43,4 +45,34 @@ fn only_a_coordinator_is_continued_by_a_later_topic_of_its_name() {
         "pulsar/system/persistent/transaction_coordinator_assign-partition-0"
     ));
     assert!(!is_continued("public/default/persistent/orders"));
+}
+
+/// It had its id, and no metadata yet, so its id does not tell it from a deleted ledger.
+#[tokio::test]
+async fn a_compacted_ledger_that_was_being_created_during_the_backup_is_kept() {
+    for (has_view, is_list_written_since, is_kept) in [
+        (true, true, true),
+        (false, false, true),
+        (false, true, false),
+    ] {
+        let mut list = LedgerList {
+            created_ms: 1,
+            ..LedgerList::default()
+        };
+        if has_view {
+            let view = ("hulse.compacted".to_owned(), "4:1:1:0:1:3:0".to_owned());
+            list.properties.push(view);
+        }
+        let (keys, path) = (SharedStore::default(), "/managed-ledgers/t/n/persistent/t");
+        keys.set(path, Some(list.encode()));
+        let (store, _) = Store::in_memory(&keys);
+        let (_, Stat { version, .. }) = store.get(path).await.unwrap().unwrap();
+        if is_list_written_since {
+            keys.set(path, Some(list.encode()));
+        }
+        let label = format!("compactedTopic persistent://t/n/t, birth 1/{version}");
+        let references = References::read(&store).await.unwrap();
+        let continued = references.continued_by(&store, 6, &Label::parse(&label).unwrap(), false);
+        assert_eq!(continued.is_some(), is_kept, "{has_view}");
+    }
 }

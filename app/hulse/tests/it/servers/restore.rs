@@ -1,7 +1,10 @@
 //! Ledgers that were open at a backup have gone on. What they say must agree with what survives.
 
 use crate::servers::support::*;
+use hulse_auto_recovery::{Store, ledger};
 use hulse_client::Client;
+use hulse_metadata_store::Expect;
+use hulse_model::paths::ledgers;
 use hulse_test_servers::{Broker, Metadata, MetadataKind, Server};
 use serde_json::{Value, json};
 use std::ops::Range;
@@ -80,6 +83,63 @@ fn newer_messages_are_not_stored_again_and_no_schema_version_is_used_twice() {
         assert!(schema.contains(&format!(r#"\"{field}\""#)), "{schema}");
     }
     run("check").unwrap();
+}
+
+/// Makes the store look like a backup from the moment at which the newest ledger of the schema had its id, but
+/// no metadata yet. `create_later_ledger` creates one with a higher id.
+async fn back_up_while_adding_schema(
+    store: &Metadata,
+    add_schema: impl FnOnce(),
+    create_later_ledger: impl FnOnce(),
+) {
+    let options = hulse_remote_metadata::Options::default();
+    let remote = hulse_remote_metadata::connect(store.url(), &options).await;
+    let keys = Store::new(remote.unwrap(), ledgers::ROOT);
+    let path = format!("/schemas/{TOPIC}");
+    let (locator, before) = (keys.get(&path).await.unwrap(), ledger::ids(&keys).await);
+    add_schema();
+    let mut added = ledger::ids(&keys).await.unwrap();
+    added.retain(|id| !before.as_ref().unwrap().contains(id));
+    create_later_ledger();
+
+    let suspension = hulse_auto_recovery::restore::suspend(&keys, "test", None).await;
+    suspension.unwrap();
+    for id in added {
+        let path = ledgers::ledger_path(id);
+        assert!(keys.delete(&path, Expect::Anything).await.unwrap());
+    }
+    match locator {
+        Some((value, _)) => _ = keys.write(&path, value, Expect::Anything).await.unwrap(),
+        None => _ = keys.delete(&path, Expect::Anything).await.unwrap(),
+    }
+}
+
+#[test]
+#[ignore = "needs ZooKeeper"]
+fn a_schema_version_that_was_being_stored_during_the_backup_is_kept() {
+    let store = Metadata::start(MetadataKind::ZooKeeper, 1).unwrap();
+    store.initialize().unwrap();
+    let mut bookie = spawn_bookie(&store, &["zkTimeout=4000"]);
+    let mut broker = spawn_broker(&store, &["metadataStoreSessionTimeoutMillis=4000"]);
+    wait_until_ready([&mut bookie, &mut broker.server]);
+    publish(&broker, 0..1);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    // The first version has no history that it could continue.
+    for (version, field) in ["id", "refund"].into_iter().enumerate() {
+        runtime.block_on(back_up_while_adding_schema(
+            &store,
+            || add_schema(&broker, field),
+            || produce(&broker, field, "m"),
+        ));
+        broker.server.kill().unwrap();
+        let accept = ["cluster", "accept-restore", "--metadata-store", store.url()];
+        eventually(|| hulse(&accept).is_ok());
+        broker.server.restart().unwrap();
+        wait_until_healthy(&broker.http);
+        let path = format!("/admin/v2/schemas/{TOPIC}/schema/{version}");
+        let (_, schema) = http(&broker.http, "GET", &path, "");
+        assert!(schema.contains(&format!(r#"\"{field}\""#)), "{schema}");
+    }
 }
 
 /// The backup has a TTL of a second and no retention, which were changed before the messages came.
