@@ -1,20 +1,24 @@
 //! A broker's health is `ok` if and only if a publish can succeed, also under a lasting fault.
 
-use crate::client::admin::call_broker;
+use crate::client::admin::{call, call_broker};
 use crate::client::{self, Client};
 use crate::deployment::{Machine, Role, Site, quorum};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults, outcome};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// How long the two may disagree after a change.
 const SECONDS: u64 = 20;
 
+/// Its tenant stores next to nothing. A large tenant is blocked before the disk is full, as if by a quota.
+const PROBE_NAMESPACE: &str = "health/probes";
+
 pub async fn check_health(world: &'static World) {
     let site = &world.sites[0];
+    create_probe_namespace(world, site).await;
     compare(world, site, None).await;
     let lasting = [
         Switch::FullDisks,
@@ -55,12 +59,26 @@ pub async fn check_health(world: &'static World) {
     compare(world, site, None).await;
 }
 
+async fn create_probe_namespace(world: &'static World, site: &Site) {
+    let create = async || {
+        let tenant = json!({"allowedClusters": [site.name()]});
+        let response = call(world, site.number, "PUT tenants/health", tenant).await;
+        response.accept(&[409])?;
+        let request = format!("PUT namespaces/{PROBE_NAMESPACE}");
+        let response = call(world, site.number, &request, Value::Null).await;
+        response.accept(&[409])
+    };
+    if let Err(error) = eventually(SECONDS, create).await {
+        outcome::fail("cannot set up", error);
+    }
+}
+
 async fn compare(world: &'static World, site: &Site, fault: Option<Switch>) {
     let agree = async || {
         // A new topic needs everything that any publish can need.
         let (client, topic) = (
             Client::new(world),
-            format!("public/default/probe-{}", world.now().as_nanos()),
+            format!("{PROBE_NAMESPACE}/probe-{}", world.now().as_nanos()),
         );
         // Striped entries go to different bookies.
         let publish = async {
