@@ -190,6 +190,10 @@ pub enum LedgerError {
     /// The stored bytes do not match their checksum. The rest of the ledger is readable.
     #[error("entry {0}:{1} is damaged on disk: {2}")]
     Corrupt(i64, i64, String),
+    /// Every bookie that should have this confirmed entry has answered that it lacks it or cannot read it.
+    /// A repair or another disk may bring it back, so only an operator may give it up.
+    #[error("no bookie supplied entry {0}:{1} ({2})")]
+    NoIntactCopy(i64, i64, String),
     /// The store is out of space. Reads and deletes still work.
     #[error("no space left for ledger data: {0}")]
     Full(String),

@@ -4,6 +4,7 @@
 use crate::offload::OffloadRequest;
 use crate::state_machine::ManagedLedger;
 use crate::store::CallId;
+use crate::unlisted_ledgers::UnlistedLedgers;
 use bytes::Bytes;
 use hulse_collections::SmallMap;
 use hulse_events::{LogError, LogReply};
@@ -78,6 +79,8 @@ pub(crate) struct PendingCalls {
     callers: SmallMap<CallId, Caller>,
     /// The component that appends to each ledger, except the current one.
     writers: SmallMap<i64, Caller>,
+    /// What the completed calls have created and not yet listed.
+    pub(crate) unlisted: UnlistedLedgers,
 }
 
 impl PendingCalls {
@@ -86,6 +89,7 @@ impl PendingCalls {
             next: first_op_id,
             callers: SmallMap::default(),
             writers: SmallMap::default(),
+            unlisted: UnlistedLedgers::default(),
         }
     }
 

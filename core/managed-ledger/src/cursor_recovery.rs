@@ -59,6 +59,7 @@ impl From<LedgerError> for ReadError {
             LedgerError::Corrupt(..) => Self::Lost(error.to_string()),
             LedgerError::NotAllowed(..) => Self::Unrecognized(error.to_string()),
             LedgerError::Fenced(_)
+            | LedgerError::NoIntactCopy(..)
             | LedgerError::Full(_)
             | LedgerError::Timeout(_)
             | LedgerError::Io(_) => Self::Transient(error),

@@ -7,7 +7,7 @@
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect};
-use crate::dropped_ledgers;
+use crate::dropped_ledgers::{self, DroppedLedgers};
 use crate::formats::compacted;
 use crate::formats::cursor_node::CursorNode;
 use crate::formats::ledger_list::LedgerList;
@@ -17,6 +17,7 @@ use crate::procedure::{Procedure, Stores};
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreError;
 use crate::store::StoreReply::{self, Ledger, Metadata, Offload};
+use crate::unlisted_ledgers::UnlistedLedgers;
 use bytes::Bytes;
 use hulse_events::offload::OffloadEvent;
 use hulse_events::{LogError, LogReply};
@@ -73,6 +74,7 @@ impl ManagedLedger {
             .chain(Buckets::from_list(&self.list).ledgers())
             .chain(compacted::ledgers_in(&self.list))
             .chain(dropped_ledgers::listed_in(&self.list))
+            .chain(self.calls.unlisted.to_vec())
             .collect();
         let objects = self.all_objects();
         let strays = if self.may_have_strays() {
@@ -116,6 +118,10 @@ impl ManagedLedger {
         let Poll::Ready(result) = deletion.procedure.handle_reply(&mut ctx, reply) else {
             return;
         };
+        if result.is_ok() {
+            self.calls.unlisted = UnlistedLedgers::default();
+            self.dropped = DroppedLedgers::default();
+        }
         let reply = match (deletion.reopen, result) {
             (Some(create), Ok(())) => return self.reopen(now, create, effects),
             (Some(_), Err(error)) => LogReply::OpenFailed { error },

@@ -7,7 +7,7 @@
 //! A cursor's node does the same for its previous ledger and, when the cursor is deleted, for all
 //! its ledgers. Only a cursor ledger that is half initialized at a crash stays unreferenced:
 //! registering it first would add a write to every first acknowledgement, and it holds just one
-//! snapshot.
+//! snapshot. Without a crash, [`crate::unlisted_ledgers`] finds it.
 
 use crate::context::{Context, Effect};
 use crate::formats::ledger_list::LedgerList;
@@ -29,6 +29,11 @@ impl DroppedLedgers {
     /// Whether some are neither deleted nor being deleted.
     pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
+    }
+
+    /// Those ledgers.
+    pub(crate) fn waiting(&self) -> &[i64] {
+        &self.waiting
     }
 
     /// Schedules a ledger for deletion after the next list write.

@@ -32,6 +32,7 @@ pub mod retention;
 mod rollover;
 mod termination;
 mod trimming;
+mod unlisted_ledgers;
 mod write_check;
 
 mod cursor_ledger;

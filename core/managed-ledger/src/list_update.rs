@@ -508,6 +508,7 @@ impl ManagedLedger {
     ) {
         self.version = version;
         self.outage = Outage::default();
+        self.note_listed_ledgers();
         self.on_properties_stored(effects);
         self.on_termination_stored(effects);
         self.on_compaction_stored(effects);

@@ -359,6 +359,7 @@ impl ManagedLedger {
         buckets.sort_by_key(|found| found.bucket);
         let follows_restore = opening.follows_restore;
         self.phase = Phase::Open;
+        self.delete_leftovers(now, effects);
         let entry_ranges = self
             .list
             .ledgers

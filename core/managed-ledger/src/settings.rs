@@ -1,7 +1,7 @@
 //! Managed ledger settings and their Pulsar configuration keys.
 
 use crate::offload::OffloadSettings;
-use hulse_model::ledger::Quorum;
+use hulse_model::ledger::{LedgerError, Quorum};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +47,8 @@ pub struct Settings {
     /// `autoSkipNonRecoverableData`: a read continues after listed entries that the ledger store does
     /// not have. Otherwise it fails.
     pub skip_missing_entries: bool,
+    /// The topic is on hold after a restore of the metadata store.
+    pub is_restored: bool,
     /// The replication of new ledgers, from a `persistence` policy. `None`: the store's default.
     pub quorum: Option<Quorum>,
     /// What is added to each entry. It must not change while a log is open.
@@ -54,7 +56,7 @@ pub struct Settings {
     /// Tiered storage.
     pub offload: Arc<OffloadSettings>,
     /// The stores are remote and shared with other brokers. Rollovers are then postponed while no
-    /// ledger can be created, unreadable data is not skipped, and the two limits below apply.
+    /// ledger can be created, a missing ledger is not taken for an empty one, and the two limits below apply.
     pub is_clustered: bool,
     /// The cluster was Apache Pulsar's, so every list gets a property that its brokers cannot parse.
     pub excludes_pulsar: bool,
@@ -83,6 +85,7 @@ impl Default for Settings {
             cursor_part_bytes_max: 1024 * 1024,
             retry_pause: Duration::from_secs(1),
             skip_missing_entries: false,
+            is_restored: false,
             quorum: None,
             entry_metadata: Default::default(),
             offload: Arc::default(),
@@ -90,6 +93,23 @@ impl Default for Settings {
             excludes_pulsar: false,
             outage_timeout: Duration::from_secs(60),
             list_bytes_max: 900 * 1024,
+        }
+    }
+}
+
+impl Settings {
+    /// What a failed read means for the log. An entry without an intact copy counts as corrupt once the operator
+    /// gives up such data. After a restore it does not, because entries that have moved since the backup look the
+    /// same until they are repaired.
+    #[must_use]
+    pub fn judge_read_error(&self, error: LedgerError) -> LedgerError {
+        match error {
+            LedgerError::NoIntactCopy(ledger, entry, causes)
+                if self.skip_missing_entries && !self.is_restored =>
+            {
+                LedgerError::Corrupt(ledger, entry, causes)
+            }
+            other => other,
         }
     }
 }

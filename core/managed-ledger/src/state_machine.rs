@@ -354,7 +354,16 @@ impl ManagedLedger {
     }
 
     /// Handles a storage reply.
-    pub fn handle_reply(&mut self, now: Now, reply: StoreReply, effects: &mut Vec<Effect>) {
+    pub fn handle_reply(&mut self, now: Now, mut reply: StoreReply, effects: &mut Vec<Effect>) {
+        match &mut reply {
+            Ledger(LedgerReply::Read {
+                result: Err(error), ..
+            }) => *error = self.settings.judge_read_error(error.clone()),
+            Ledger(LedgerReply::Created {
+                result: Ok(ledger), ..
+            }) => self.calls.unlisted.insert(*ledger),
+            _ => {}
+        }
         let caller = match (&reply, reply.op_id()) {
             (_, Some(call_id)) => self.calls.take(call_id),
             // Fast path: nearly all replies are of this kind, and the current ledger is accessed
@@ -488,6 +497,7 @@ impl ManagedLedger {
         }
         self.dropped.on_delete_finished(ledger, !failed);
         if !failed {
+            self.calls.unlisted.remove(ledger);
             self.on_bucket_deleted(ledger);
         }
     }

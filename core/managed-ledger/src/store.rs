@@ -45,6 +45,9 @@ impl StoreError for LedgerError {
             LedgerError::Full(_) => LogError::Full(self.to_string()),
             LedgerError::Timeout(_) => LogError::Timeout(self.to_string()),
             LedgerError::Corrupt(..) => LogError::Damaged(self.to_string()),
+            LedgerError::NoIntactCopy(..) => LogError::Io(format!(
+                "{self}. Repair it, or set autoSkipNonRecoverableData=true to give it up"
+            )),
             LedgerError::NoSuchLedger(_)
             | LedgerError::NoSuchEntry(..)
             | LedgerError::NotAllowed(..)

@@ -19,6 +19,9 @@ use crate::schedule::{Positions, write_set};
 const WINDOW_MIN: usize = 64;
 const WINDOW_MAX: usize = 512;
 
+/// The [`Source::last`] of another client's open ledger, which is read for as far as the bookies have entries.
+pub(crate) const END_UNKNOWN: i64 = i64::MAX;
+
 /// Where a read's entries are.
 #[derive(Debug)]
 pub(crate) struct Source {
@@ -35,6 +38,8 @@ struct Slot {
     answered: Positions,
     absent: Positions,
     damaged: Positions,
+    /// The bookies that have answered without an intact copy, for any of these reasons or an I/O error.
+    without_copy: Positions,
     asked_at: Instant,
     body: Option<Bytes>,
 }
@@ -118,7 +123,14 @@ impl Read {
         {
             slot.answered.insert(position);
             let (id, ensemble) = (ledger.id, &ledger.fragment_of(entry).ensemble);
-            match result.map(|stored| ledger.verify(Some(entry), stored)) {
+            let verified = result.map(|stored| ledger.verify(Some(entry), stored));
+            if matches!(
+                verified,
+                Ok(None) | Err(Failure::Unreadable | Failure::Absent | Failure::Forgotten)
+            ) {
+                slot.without_copy.insert(position);
+            }
+            match verified {
                 Ok(Some((_, body))) => {
                     slot.body = Some(body);
                     // In an open ledger, a copy may still be on its way.
@@ -188,7 +200,8 @@ impl Read {
         if let Some(slot) = self.slots.front()
             && slot.answered == write_set(ledger.quorum, next)
         {
-            return Status::Stuck(slot.error(ctx, ledger, next));
+            let is_confirmed = source.last != END_UNKNOWN;
+            return Status::Stuck(slot.error(ctx, ledger, next, is_confirmed));
         }
         let entry_bytes = self.bytes.checked_div(self.entries.len());
         let entry_bytes = entry_bytes.unwrap_or(source.entry_bytes).max(1);
@@ -235,14 +248,17 @@ impl Slot {
     }
 
     /// Missing copies may come back, so only damage to every copy is final.
-    fn error(&self, ctx: &Context, ledger: &Ledger, entry: i64) -> LedgerError {
+    fn error(&self, ctx: &Context, ledger: &Ledger, entry: i64, is_confirmed: bool) -> LedgerError {
         let (id, ensemble) = (ledger.id, &ledger.fragment_of(entry).ensemble);
         let errors = ctx
             .bookies
             .describe_errors(self.asked.iter().map(|at| ensemble[at]));
-        match self.damaged == self.asked {
-            true => LedgerError::Corrupt(id, entry, errors),
-            false => LedgerError::Io(format!("no bookie supplied entry {id}:{entry} ({errors})")),
+        if self.damaged == self.asked {
+            LedgerError::Corrupt(id, entry, errors)
+        } else if is_confirmed && self.without_copy == self.asked {
+            LedgerError::NoIntactCopy(id, entry, errors)
+        } else {
+            LedgerError::Io(format!("no bookie supplied entry {id}:{entry} ({errors})"))
         }
     }
 }

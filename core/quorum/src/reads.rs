@@ -13,7 +13,7 @@ use hulse_model::{Instant, OpId};
 use crate::connections::{Completion, Connections, Outcome};
 use crate::context::{Caller, Context};
 use crate::ledger::{self, Ledger, Loaded};
-use crate::read::{Read, Source, Status};
+use crate::read::{END_UNKNOWN, Read, Source, Status};
 use crate::writer::Progress;
 
 const CACHED_LEDGERS_MAX: usize = 16_384;
@@ -191,8 +191,7 @@ impl Reads {
             (None, Some(own)) => (Some((own.confirmed, own.length)), own.is_complete),
             (end, _) => (end, true),
         };
-        // Another client's open ledger is read for as far as the bookies have entries.
-        let (last, entry_bytes) = end.map_or((i64::MAX, ENTRY_BYTES_GUESS), |(last, length)| {
+        let (last, entry_bytes) = end.map_or((END_UNKNOWN, ENTRY_BYTES_GUESS), |(last, length)| {
             (last, (length / (last.unsigned_abs() + 1)) as usize)
         });
         if first > last {

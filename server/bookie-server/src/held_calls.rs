@@ -183,6 +183,10 @@ impl HeldCalls {
         let bytes: u64 = calls.iter().map(held_bytes).sum();
         checks.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
         let judge = |call: Call| {
+            // A read has only waited for its turn. An I/O error would tell its client that the copy is bad.
+            if !Gate::applies_to(&call) {
+                return (call, Ok(()));
+            }
             let finding = finding.as_ref().map_err(|status| *status);
             let verdict = finding.and_then(|it| checks.gate.admit(&call, is_identified, it));
             (call, verdict)

@@ -235,7 +235,7 @@ impl Ledgers {
 /// Keeps an outage from being taken for damage, which an operator might delete.
 fn explained(error: LedgerError) -> anyhow::Error {
     match error {
-        LedgerError::Io(_) | LedgerError::Timeout(_) => {
+        LedgerError::Io(_) | LedgerError::Timeout(_) | LedgerError::NoIntactCopy(..) => {
             anyhow!("{error}. This need not be damage: repeat when all bookies run")
         }
         _ => error.into(),

@@ -77,6 +77,8 @@ pub struct TopicLogs {
     cache_timer_set: bool,
     /// A reused buffer for managed ledger effects.
     ledger_effects: Vec<hulse_managed_ledger::Effect>,
+    /// The [`ManagedLedger::leftovers`] of closed logs, for their next opening.
+    leftovers: BTreeMap<TopicName, Vec<i64>>,
     /// The summed counters of closed logs.
     closed_counters: hulse_managed_ledger::Counters,
 }
@@ -116,6 +118,7 @@ impl TopicLogs {
             cache: TailCache::new(settings.cache_bytes),
             cache_timer_set: false,
             ledger_effects: Vec::new(),
+            leftovers: BTreeMap::new(),
             closed_counters: hulse_managed_ledger::Counters::default(),
         }
     }
@@ -383,9 +386,12 @@ impl TopicLogs {
         &mut self,
         number: u32,
         topic: &TopicName,
-        machine: ManagedLedger,
+        mut machine: ManagedLedger,
         effects: &mut Vec<Effect>,
     ) {
+        if let Some(leftovers) = self.leftovers.remove(topic) {
+            machine.adopt_leftovers(leftovers);
+        }
         let log = Log {
             topic: topic.clone(),
             machine,

@@ -7,7 +7,7 @@ use crate::cache::TailCache;
 use hulse_events::log::OpId;
 use hulse_events::{LogError, LogReply, StoredEntry};
 use hulse_ledger_store::{Entry, LedgerError};
-use hulse_managed_ledger::{LedgerRange, ManagedLedger};
+use hulse_managed_ledger::{LedgerRange, ManagedLedger, StoreError};
 use hulse_model::Position;
 use std::collections::VecDeque;
 
@@ -211,7 +211,7 @@ impl Read {
             return Next::Reply(self.reply());
         };
         let first = Position::new(range.ledger, range.first);
-        match result {
+        match result.map_err(|error| ledgers.settings().judge_read_error(error)) {
             Ok(entries) => {
                 let numbers = range.first..=range.last;
                 let contiguous: Vec<Entry> = numbers
@@ -262,6 +262,9 @@ impl Read {
                 }
                 tracing::error!("{text}");
                 self.skip_damaged(range, range.last);
+            }
+            Err(error @ LedgerError::NoIntactCopy(..)) => {
+                return self.fail(error.to_log_error(&first.to_string()));
             }
             Err(LedgerError::Timeout(text)) => return self.fail(LogError::Timeout(text)),
             Err(error) => return self.fail(LogError::Io(error.to_string())),

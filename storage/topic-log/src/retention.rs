@@ -34,6 +34,7 @@ struct LogPolicies {
     retention: Option<Retention>,
     persistence: Option<Quorum>,
     offload: Option<Box<OffloadPolicy>>,
+    is_restored: bool,
 }
 
 impl LogPolicies {
@@ -42,6 +43,7 @@ impl LogPolicies {
             retention: policies.retention,
             persistence: policies.persistence,
             offload: policies.offload.clone(),
+            is_restored: policies.is_restored,
         }
     }
 
@@ -50,6 +52,7 @@ impl LogPolicies {
         if let Some(Retention { age, bytes }) = self.retention {
             (settings.retention_age, settings.retention_bytes) = (age, bytes);
         }
+        settings.is_restored |= self.is_restored;
         settings.quorum = self.persistence.or(settings.quorum);
         if let Some(policy) = &self.offload {
             settings.offload = Arc::new(settings.offload.with_policy(policy));

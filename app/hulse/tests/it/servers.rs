@@ -1,6 +1,7 @@
 //! Brokers and bookies on real metadata stores, set up in the ways that operators do it.
 
 mod check;
+mod damaged_entries;
 mod dead_letters;
 mod etcd;
 mod racks;

@@ -45,7 +45,7 @@ impl CursorWriter {
     }
 
     /// All ledgers of this cursor that may exist.
-    pub(super) fn own_ledgers(&self) -> Vec<i64> {
+    pub(crate) fn own_ledgers(&self) -> Vec<i64> {
         let open = self.open.as_ref().map(|open| open.ledger);
         let open = open.filter(|open| Some(*open) != self.stored_ledger);
         let doubtful = self.stale_ledgers.iter().copied();

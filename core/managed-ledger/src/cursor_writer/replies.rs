@@ -222,6 +222,9 @@ impl CursorWriter {
         self.version = Some(version);
         self.stale_ledgers.extend(self.stored_ledger);
         self.stored_ledger = ledger.as_ref().map(|open| open.ledger);
+        if let Some(listed) = self.stored_ledger {
+            ctx.calls.unlisted.remove(listed);
+        }
         self.delete_replaced(ctx);
         self.open = ledger;
         self.base_state = None;

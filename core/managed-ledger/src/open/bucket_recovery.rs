@@ -51,7 +51,9 @@ impl ManagedLedger {
             Err(_) if self.may_retry() => return self.recover_bucket(now, bucket, effects),
             // An unreadable index, even a temporarily unreadable one, must not make the messages
             // unavailable.
-            Err(LedgerError::Timeout(_) | LedgerError::Io(_)) => None,
+            Err(LedgerError::Timeout(_) | LedgerError::Io(_) | LedgerError::NoIntactCopy(..)) => {
+                None
+            }
             Err(error) => {
                 return self.fail_to_open(error.to_log_error(self.topic.as_str()), effects);
             }

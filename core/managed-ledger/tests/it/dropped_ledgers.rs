@@ -319,3 +319,42 @@ fn cursor_cleanup_is_retried_at_the_next_list_write() {
     fixture.settle();
     assert_eq!(orphans(&fixture, owner), [0; 0]);
 }
+
+/// The write that points a cursor at its new ledger fails three times, and the log is closed.
+#[test]
+fn the_next_opening_deletes_a_cursor_ledger_unless_the_failed_write_was_applied() {
+    for is_applied in [false, true] {
+        let (mut fixture, owner) = filled(1);
+        let (name, snapshot) = ("sub".to_owned(), Bytes::from_static(b"old"));
+        let create = LogRequest::CreateCursor {
+            op_id: 1,
+            name: name.clone(),
+            snapshot,
+        };
+        fixture.send(owner, create);
+        fixture.settle();
+        fixture.storage.write_timeouts = [false, false, is_applied].into();
+        let record = CursorRecord::Snapshot(Bytes::from_static(b"new"));
+        let save = LogRequest::SaveCursor {
+            op_id: 2,
+            name,
+            record,
+        };
+        fixture.send(owner, save);
+        fixture.settle();
+        fixture.send(owner, LogRequest::Close);
+        fixture.settle();
+        let leftovers = fixture.owners[&owner].leftovers();
+        let [ledger] = leftovers[..] else {
+            panic!("{leftovers:?}");
+        };
+
+        let owner = fixture.open();
+        let log = fixture.owners.get_mut(&owner).unwrap();
+        log.adopt_leftovers(leftovers);
+        fixture.settle();
+        assert_eq!(fixture.storage.ledgers.contains_key(&ledger), is_applied);
+        assert_eq!(orphans(&fixture, owner), [0; 0]);
+        assert_eq!(fixture.owners[&owner].leftovers(), [0; 0]);
+    }
+}

@@ -29,6 +29,13 @@ fn misplace(cluster: &mut Cluster, bookie: usize, ledger: i64, entry: i64) {
     stored.insert(entry, stored[&0].clone());
 }
 
+fn assert_no_copy<T: std::fmt::Debug>(result: Result<T, LedgerError>, cause: &str) {
+    match result {
+        Err(LedgerError::NoIntactCopy(_, _, causes)) if causes.contains(cause) => {}
+        other => panic!("expected {cause:?}, got {other:?}"),
+    }
+}
+
 fn sealed(cluster: &mut Cluster, count: i64) -> i64 {
     let ledger = cluster.filled(quorum(2, 2, 2), count);
     cluster.seal(ledger, count).unwrap();
@@ -87,18 +94,18 @@ fn one_good_replica_is_enough() {
 }
 
 #[test]
-fn a_missing_entry_is_a_retryable_error_and_only_the_end_is_final() {
+fn a_missing_entry_may_come_back_and_only_the_end_is_final() {
     let mut cluster = Cluster::new(2);
     let ledger = sealed(&mut cluster, 4);
     let backup = cluster.bookies.clone();
     (0..2).for_each(|bookie| lose(&mut cluster, bookie, ledger, 2));
     assert_eq!(cluster.read(0, ledger, 0..4), Ok(entries(0..2)));
-    assert_retryable(cluster.read(0, ledger, 2..4), "bookie:0: no such entry");
+    assert_no_copy(cluster.read(0, ledger, 2..4), "bookie:0: no such entry");
     cluster
         .bookies
         .iter_mut()
         .for_each(|bookie| bookie.retain_ledgers(|_| false));
-    assert_retryable(cluster.read(0, ledger, 0..4), "no such ledger");
+    assert_no_copy(cluster.read(0, ledger, 0..4), "no such ledger");
     assert_eq!(
         cluster.read(0, ledger, 4..5),
         Err(LedgerError::NoSuchEntry(ledger, 4))
@@ -121,6 +128,17 @@ fn an_entry_is_corrupt_only_if_every_copy_is() {
         cluster.read(0, ledger, 1..2),
         Err(LedgerError::Corrupt(_, 1, _))
     ));
+}
+
+#[test]
+fn an_entry_has_no_intact_copy_only_once_all_its_bookies_have_said_so() {
+    let mut cluster = Cluster::new(2);
+    let ledger = sealed(&mut cluster, 2);
+    lose(&mut cluster, 0, ledger, 1);
+    cluster.conditions[1] = Condition::Faulty;
+    assert_no_copy(cluster.read(0, ledger, 1..2), "I/O error");
+    cluster.conditions[1] = Condition::Down;
+    assert_retryable(cluster.read(0, ledger, 1..2), "no such entry");
 }
 
 #[test]

@@ -240,7 +240,12 @@ impl Simulation {
                     result: Err(error), ..
                 } => {
                     assert!(
-                        matches!(error, LedgerError::Io(_) | LedgerError::Timeout(_)),
+                        matches!(
+                            error,
+                            LedgerError::Io(_)
+                                | LedgerError::Timeout(_)
+                                | LedgerError::NoIntactCopy(..)
+                        ),
                         "{error}"
                     );
                 }

@@ -526,6 +526,24 @@ async fn only_unchecked_ledgers_wait_for_the_metadata_store() {
 }
 
 #[tokio::test]
+async fn a_read_behind_a_check_that_fails_is_not_reported_as_a_bad_copy() {
+    let cluster = Cluster::new();
+    let bookie = cluster.start("a", "a").await.unwrap();
+    cluster.keys.fail(Some("/ledgers/00"));
+    let read = Request::Read {
+        ledger: 1,
+        entry: 0,
+        fence: None,
+        high_priority: false,
+    };
+    let mut connection = BookieConnection::new(bookie.address.clone(), None, 1 << 20);
+    let results = connection.exchange(&[add_request(1, 0, false), read]).await;
+    assert_eq!(results.unwrap(), [Err(Status::IO), Err(Status::NO_LEDGER)]);
+    cluster.keys.fail(None);
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
 async fn a_new_disk_denies_nothing_until_it_is_rebuilt() {
     let cluster = Cluster::new();
     cluster.name(9, &["other"], true);

@@ -8,7 +8,7 @@ use crate::client::DEAD_LETTER_TOPIC;
 use crate::client::admin::call;
 use crate::deployment::{Machine, MetadataServer, Role, Site, stored_keys};
 use crate::switches::Switch;
-use crate::world::{World, eventually};
+use crate::world::{Phase, World, eventually};
 use crate::{dice, exceptions, faults, outcome};
 use futures_util::future::join_all;
 use hulse_auto_recovery::restore;
@@ -165,6 +165,9 @@ impl Backup {
         super::policies::remove_restored_rates(world, site.number).await;
         dice::pause(2000).await;
         self.finish().await;
+        if world.has(Switch::BitFlips) {
+            tokio::task::spawn_local(give_up_returned_damage(world, site, server));
+        }
     }
 
     /// `hulse cluster finish-restore`.
@@ -280,6 +283,51 @@ async fn replace_lost(world: &'static World, site: &'static Site, lost: &[&'stat
         {
             install_empty_disk(site, bookie).await;
             bookie.reinstate();
+        }
+    }
+}
+
+/// A ledger may be deleted before its damaged copy is repaired. If a restore brings it back when only that copy
+/// is left, the manual has the operator give up the entry. That excuses no message.
+async fn give_up_returned_damage(
+    world: &'static World,
+    site: &'static Site,
+    server: &'static MetadataServer,
+) {
+    let was_deleted = |ledger: i64| {
+        server.history(|history| {
+            let mut undone = history.writes().iter().filter(|it| history.is_undone(it));
+            undone.any(|write| write.deleted_ledger() == Some(ledger))
+        })
+    };
+    let check = async |store: &_, settings: &_| {
+        hulse_cluster_operations::check::run([store, store], settings, false, &mut |_| {}).await
+    };
+    loop {
+        sleep(Duration::from_secs(3)).await;
+        if world.phase() == Phase::Faults {
+            continue;
+        }
+        let Ok(report) = site.command(check).await else {
+            continue;
+        };
+        if report.is_success {
+            return;
+        }
+        let mut damaged = report.json["damaged"].as_array().into_iter().flatten();
+        let has_returned = damaged.any(|ledger| {
+            let has_bad_copy = ledger["bookies"].to_string().contains("I/O error");
+            ledger["unreadableEntries"] != 0
+                && has_bad_copy
+                && ledger["id"].as_i64().is_some_and(was_deleted)
+        });
+        let request = "POST brokers/configuration/autoSkipNonRecoverableData/true";
+        if has_returned
+            && (call(world, site.number, request, Value::Null).await)
+                .accept(&[])
+                .is_ok()
+        {
+            return;
         }
     }
 }

@@ -102,6 +102,12 @@ impl Gate {
         }
     }
 
+    /// Whether a request is of a kind that is checked. A plain read is not.
+    #[must_use]
+    pub fn applies_to(call: &Call) -> bool {
+        role(call).is_some()
+    }
+
     /// Whether a request can be served without a check. `is_identified`: its client has asked for
     /// this bookie's identity.
     pub fn passes(&self, call: &Call, is_identified: bool) -> bool {

@@ -10,6 +10,9 @@ use hulse_model::ledger::LedgerRequest;
 use hulse_model::{Instant, Position};
 use std::collections::BTreeSet;
 
+/// The leftovers of further closed logs are forgotten. They have no message, and only take up space.
+const LOGS_WITH_LEFTOVERS_MAX: usize = 10_000;
+
 impl TopicLogs {
     pub(super) fn drive(
         &mut self,
@@ -93,6 +96,10 @@ impl TopicLogs {
         }
         for ledger in log.ledgers {
             self.writers.remove(&ledger);
+        }
+        let leftovers = log.machine.leftovers();
+        if !leftovers.is_empty() && self.leftovers.len() < LOGS_WITH_LEFTOVERS_MAX {
+            self.leftovers.insert(log.topic, leftovers);
         }
         let counters = log.machine.counters();
         self.closed_counters.rollovers += counters.rollovers;

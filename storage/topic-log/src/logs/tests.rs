@@ -79,8 +79,9 @@ impl Fixture {
         })
     }
 
-    /// Completes all metadata requests successfully and creates ledger 5.
-    fn serve_metadata(&mut self) {
+    /// Completes all metadata requests successfully and creates ledger 5. Returns the other effects.
+    fn serve_metadata(&mut self) -> Vec<Effect> {
+        let mut others = Vec::new();
         let stat = Stat {
             incarnation: 0,
             version: 0,
@@ -122,12 +123,16 @@ impl Fixture {
                             .handle_ledger(Now::at_millis(9), reply, &mut self.effects);
                         continue;
                     }
-                    _ => continue,
+                    other => {
+                        others.push(other);
+                        continue;
+                    }
                 };
                 self.logs
                     .handle_metadata(Now::at_millis(9), reply, &mut self.effects);
             }
         }
+        others
     }
 }
 
@@ -388,6 +393,69 @@ fn missing_and_corrupt_entries_fail_the_read() {
         assert!(text.contains("autoSkipNonRecoverableData"), "{text}");
         assert_eq!(damaged, &[]);
     }
+}
+
+#[test]
+fn an_entry_without_an_intact_copy_is_skipped_only_with_auto_skip_and_not_after_a_restore() {
+    for (settings, is_restored, is_skipped) in [
+        (uncached(), false, false),
+        (skipping(), true, false),
+        (skipping(), false, true),
+    ] {
+        let mut fixture = Fixture::with_entries(settings, 1);
+        let policies = hulse_events::Policies {
+            is_restored,
+            ..Default::default()
+        };
+        let scope = crate::RetentionScope::Topic(fixture.topic.base());
+        (fixture.logs).set_policies(Now::at_millis(9), scope, &policies, &mut Vec::new());
+        let (op_id, first, _) = requested_read(&fixture.read(0, 1));
+        let effects = fixture.ledger(LedgerReply::Read {
+            op_id,
+            ledger: 5,
+            first,
+            result: Err(LedgerError::NoIntactCopy(5, 0, "I/O error".to_owned())),
+        });
+        let [
+            Effect::Reply(
+                _,
+                LogReply::Read {
+                    result, damaged, ..
+                },
+            ),
+        ] = &effects[..]
+        else {
+            panic!("{effects:?}");
+        };
+        assert_eq!(damaged.len(), usize::from(is_skipped));
+        match result {
+            Ok(entries) => assert!(is_skipped && entries.is_empty()),
+            Err(error) => assert!(!is_skipped && error.to_string().contains("autoSkip")),
+        }
+    }
+}
+
+#[test]
+fn a_ledger_that_a_failed_write_has_left_is_deleted_by_the_next_opening() {
+    let mut fixture = Fixture::with_entries(uncached(), 0);
+    let effects = fixture.append(0);
+    let Some(Effect::Ledger(LedgerRequest::Create { op_id, .. })) = effects.first() else {
+        panic!("{effects:?}");
+    };
+    let (op_id, result) = (*op_id, Ok(4));
+    fixture.ledger(LedgerReply::Created { op_id, result });
+    (fixture.logs).abandon(Now::at_millis(9), |_| true, &mut Vec::new());
+
+    fixture.effects.clear();
+    fixture.send(LogRequest::Open { create: true });
+    let others = fixture.serve_metadata();
+    let is_deletion = |effect: &Effect| {
+        matches!(
+            effect,
+            Effect::Ledger(LedgerRequest::Delete { ledger: 4, .. })
+        )
+    };
+    assert!(others.iter().any(is_deletion), "{others:?}");
 }
 
 #[test]
