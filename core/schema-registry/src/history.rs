@@ -88,6 +88,9 @@ pub(crate) async fn serve(id: String, mailbox: Shared<Mailbox>) {
             Err(Interruption::Failed(error)) => break error,
         }
     };
+    for &ledger in &history.unconfirmed_ledgers {
+        (history.stores).with(|ctx| ctx.add_leftover(&history.id, ledger));
+    }
     for pending in std::mem::take(history.queue()) {
         history
             .stores
@@ -181,12 +184,20 @@ impl SchemaHistory {
         Ok(())
     }
 
+    /// Call after this history has changed the locator, so that no earlier update can take effect any more.
+    fn delete_leftovers(&mut self) {
+        let leftovers = self.stores.with(|ctx| ctx.take_leftovers(&self.id));
+        self.unconfirmed_ledgers.extend(leftovers);
+        self.delete_unlisted_ledgers();
+    }
+
     /// Deletes the unconfirmed ledgers that the locator does not list. Call after the node's version changed.
     fn delete_unlisted_ledgers(&mut self) {
         let locations = &self.locator.locations;
         for ours in self.unconfirmed_ledgers.drain(..) {
             if !locations.iter().any(|location| location.ledger == ours) {
-                self.stores.with(|ctx| ctx.delete_in_background(ours));
+                self.stores
+                    .with(|ctx| ctx.delete_in_background(&self.id, ours));
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::history::{self, PendingRequest};
 use crate::metrics::{Metrics, NamespaceMetrics};
 use crate::stores::{Mailbox, Reply};
 use hulse_events::{BrokerError, ErrorCode, SchemaRequest, VersionedSchema};
-use hulse_model::ledger::{LedgerReply, LedgerRequest};
+use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
 use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest};
 use hulse_model::name::url_encode;
 use hulse_model::{NamespaceName, Now, OpId, RequestId, SessionId, TopicName};
@@ -62,7 +62,15 @@ struct PendingCalls {
     owners: BTreeMap<OpId, String>,
     /// The schema id of each ledger being written.
     writers: BTreeMap<i64, String>,
+    /// The schema id and the ledger of each deletion in the background.
+    deletions: BTreeMap<OpId, (String, i64)>,
+    /// By schema id, the ledgers that failed calls have left, as on a full disk. The next change of that id's
+    /// locator deletes those that it does not list.
+    leftovers: BTreeMap<String, Vec<i64>>,
 }
+
+/// The leftovers of further schema ids are forgotten. They only take up space.
+const IDS_WITH_LEFTOVERS_MAX: usize = 10_000;
 
 /// The bits of an op id that count the registry's calls. The driver chooses the others.
 const COUNTER_MASK: OpId = (1 << 31) - 1;
@@ -79,6 +87,13 @@ impl PendingCalls {
         let op_id = self.next_op_id();
         self.owners.insert(op_id, owner.to_owned());
         op_id
+    }
+
+    fn add_leftover(&mut self, owner: &str, ledger: i64) {
+        if self.leftovers.len() < IDS_WITH_LEFTOVERS_MAX {
+            let ledgers = self.leftovers.entry(owner.to_owned()).or_default();
+            ledgers.push(ledger);
+        }
     }
 }
 
@@ -113,9 +128,19 @@ impl Context {
         }));
     }
 
-    /// Deletes an unreferenced ledger and ignores the reply.
-    pub fn delete_in_background(&mut self, ledger: i64) {
+    /// Keeps a ledger for [`Context::take_leftovers`].
+    pub fn add_leftover(&mut self, owner: &str, ledger: i64) {
+        self.calls.add_leftover(owner, ledger);
+    }
+
+    pub fn take_leftovers(&mut self, owner: &str) -> Vec<i64> {
+        self.calls.leftovers.remove(owner).unwrap_or_default()
+    }
+
+    /// Deletes an unreferenced ledger. If that fails, it becomes a leftover.
+    pub fn delete_in_background(&mut self, owner: &str, ledger: i64) {
         let op_id = self.calls.next_op_id();
+        (self.calls.deletions).insert(op_id, (owner.to_owned(), ledger));
         self.effects
             .push(Effect::Ledger(LedgerRequest::Delete { op_id, ledger }));
     }
@@ -272,6 +297,14 @@ impl Registry {
 
     /// Handles a reply of the ledger store.
     pub fn handle_ledger_reply(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
+        if let LedgerReply::Deleted { op_id, result, .. } = &reply
+            && let Some((owner, ledger)) = self.calls.deletions.remove(op_id)
+        {
+            if !matches!(result, Ok(()) | Err(LedgerError::NoSuchLedger(_))) {
+                self.calls.add_leftover(&owner, ledger);
+            }
+            return;
+        }
         let owner = match &reply {
             LedgerReply::Appended { ledger, .. } => self.calls.writers.remove(ledger),
             reply => reply.op_id().and_then(|id| self.calls.owners.remove(&id)),

@@ -80,7 +80,7 @@ impl SchemaHistory {
         {
             self.stores.with(|ctx| {
                 ctx.delete_key_in_background(guard.clone());
-                ctx.delete_in_background(ledger);
+                ctx.delete_in_background(&self.id, ledger);
             });
             return Err(self.read_again_after(ErrorCode::MetadataError, &error));
         }
@@ -109,7 +109,7 @@ impl SchemaHistory {
             schema: new.schema().cloned(),
             stored_ms,
         });
-        self.delete_unlisted_ledgers();
+        self.delete_leftovers();
         Ok(VersionedSchema {
             version,
             schema,
@@ -124,7 +124,8 @@ impl SchemaHistory {
                 Ok(ledger) => match self.stores.append_and_seal(ledger, self.encode(new)).await {
                     Ok(()) => return Ok(ledger),
                     Err(error) => {
-                        self.stores.with(|ctx| ctx.delete_in_background(ledger));
+                        self.stores
+                            .with(|ctx| ctx.delete_in_background(&self.id, ledger));
                         error
                     }
                 },
@@ -211,6 +212,7 @@ impl SchemaHistory {
                 self.node_version = None;
                 self.stored.clear();
                 self.locator.locations.clear();
+                self.delete_leftovers();
             }
             // A condition is not met, so the schemas stay.
             Err(MetadataError::BadVersion(path, _)) if path != self.path() => {}

@@ -168,7 +168,9 @@ impl Fixture {
                 }
             }
             LedgerRequest::Delete { op_id, ledger } => {
-                self.ledgers.remove(&ledger);
+                if !fails {
+                    self.ledgers.remove(&ledger);
+                }
                 LedgerReply::Deleted {
                     op_id,
                     ledger,
@@ -362,6 +364,25 @@ fn storage_failures_are_retried_then_reported() {
         fixture.failures = 0;
         fixture.put(2, schema_data(4, INT));
         assert_eq!(fixture.settle(), ["2: 0"]);
+    }
+}
+
+#[test]
+fn the_next_change_deletes_the_ledger_that_failed_calls_have_left() {
+    // The seal fails with the deletion after it, or the write of the locator does.
+    for successes in [3, 4] {
+        let mut fixture = Fixture::default();
+        fixture.put(1, schema_data(4, INT));
+        (0..successes).for_each(|_| assert!(fixture.step()));
+        fixture.failures = u32::MAX;
+        fixture.settle();
+        assert_eq!(Vec::from_iter(fixture.ledgers.keys()), [&1]);
+
+        fixture.failures = 0;
+        fixture.put(2, schema_data(4, INT));
+        assert_eq!(fixture.settle(), ["2: 0"]);
+        assert!(!fixture.ledgers.contains_key(&1), "{successes}");
+        assert_eq!(fixture.ledgers.len(), 1);
     }
 }
 

@@ -6,6 +6,7 @@ use crate::plan::Plan;
 use crate::switches::Switch;
 use hulse_bookie_server::node::NodeSettings;
 use hulse_bookkeeper_wire::registration::Address;
+use hulse_broker::dynamic_configuration::{Accepted, Parser};
 use hulse_broker::{BrokerSettings, EntryMetadata};
 use hulse_model::TopicName;
 use hulse_model::ledger::Quorum;
@@ -66,6 +67,16 @@ pub fn broker(plan: &Plan, sites: &[Site], machine: &Machine) -> BrokerSettings 
         shutdown_timeout: 10 * SECOND,
         pending_publishes_max: plan.limit("pending publishes", 4, 1000),
         allows_forced_namespace_deletion: true,
+        dynamic: Parser {
+            keys: "autoSkipNonRecoverableData",
+            set: |settings, _, value| {
+                settings.topics.skip_unreadable_entries = value == "true";
+                Ok(Accepted {
+                    shown: value.to_owned(),
+                    has_effect: true,
+                })
+            },
+        },
         ..BrokerSettings::default()
     };
     all.cluster_settings.orphan_scan_interval = 10 * SECOND;
