@@ -46,6 +46,8 @@ pub(crate) struct CursorWriter {
     stored_ledger: Option<i64>,
     /// Other ledgers that the node may refer to as a result of our own writes.
     stale_ledgers: Vec<i64>,
+    /// The newest ledger that the cursor is known to have had, even if that is deleted or was never used.
+    newest_ledger: Option<i64>,
     birth: Birth,
     open: Option<CursorLedger>,
     /// A record was lost, so the next one must be a snapshot.
@@ -174,6 +176,7 @@ impl CursorWriter {
             base_state: None,
             stored_ledger: None,
             stale_ledgers: Vec::new(),
+            newest_ledger: None,
             birth,
             open: None,
             needs_snapshot: false,
@@ -416,6 +419,7 @@ impl CursorWriter {
 
     /// Takes the replaced ledgers in the node of a restored cursor.
     pub(crate) fn restore_replaced(&mut self, ctx: &mut Context, ledgers: Vec<i64>) {
+        self.newest_ledger = ledgers.iter().copied().max().max(self.stored_ledger);
         self.stale_ledgers = ledgers;
         self.delete_replaced(ctx);
     }

@@ -15,9 +15,16 @@ use hulse_model::ledger::LedgerError;
 
 impl CursorWriter {
     pub(super) fn write_inline(&mut self, ctx: &mut Context, op_id: OpId, snapshot: Bytes) {
+        // Bookies keep a deleted ledger for a while. Unless the node names it, a restore of the metadata
+        // store would take it for a newer state.
+        let mut previous = self.own_ledgers();
+        previous.extend(
+            self.newest_ledger
+                .filter(|newest| !previous.contains(newest)),
+        );
         let node = CursorNode::Inline {
             snapshot: snapshot.clone(),
-            previous: self.own_ledgers(),
+            previous,
         };
         self.step = Step::WritingInline {
             write: self.write_node(ctx, &node),

@@ -131,6 +131,7 @@ impl CursorWriter {
         }
         match result {
             Ok(id) => {
+                self.newest_ledger = Some(id);
                 let mut ledger = CursorLedger::new(id);
                 for (kind, body) in &records {
                     ledger.write(ctx, &self.caller, &self.settings, *kind, body, None);

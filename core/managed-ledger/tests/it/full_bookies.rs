@@ -6,6 +6,7 @@ use bytes::Bytes;
 use hulse_events::log::CursorRecord::{self, Delta, Reset, Snapshot};
 use hulse_events::{LogError, LogReply, LogRequest};
 use hulse_managed_ledger::Settings;
+use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_model::Position;
 
 const APPEND: LogRequest = LogRequest::Append {
@@ -110,6 +111,29 @@ fn a_cursor_moves_to_its_node_and_back() {
         log.set_full(false);
         assert_eq!(log.save(Delta("4".into())), Ok(()));
         assert_eq!(log.crash_and_open(), "three+4");
+    }
+}
+
+/// A restore of the metadata store takes every later ledger of the cursor for a newer state.
+#[test]
+fn a_cursor_in_its_node_names_its_newest_ledger_also_once_that_is_deleted() {
+    for uncreatable in [false, true] {
+        let mut log = Log::new(1);
+        log.set_full(true);
+        log.fixture.storage.uncreatable = uncreatable;
+        for state in ["two", "three", "four"] {
+            assert_eq!(log.save(Reset(state.into())), Ok(()));
+            let storage = &log.fixture.storage;
+            let (value, _) =
+                &storage.nodes["/managed-ledgers/public/default/persistent/orders/sub"];
+            let Ok(CursorNode::Inline { previous, .. }) = CursorNode::decode(value) else {
+                panic!("{value:?}");
+            };
+            assert_eq!(previous.iter().max(), Some(&storage.next_ledger), "{state}");
+            if state == "three" {
+                log.crash_and_open();
+            }
+        }
     }
 }
 
