@@ -136,7 +136,9 @@ impl CursorRole {
     #[must_use]
     pub fn on_restore(self) -> OnRestore {
         match self {
-            Redrive | Chunks => OnRestore::RollForward,
+            Redrive => OnRestore::RollForward,
+            // Without the index, a reader that resumes within a message would miss it.
+            Chunks => OnRestore::RollForwardOrCreate,
             // Without these, their backlog would be skipped or trimmed.
             User | Replicator | Compaction => OnRestore::RollForwardOrCreate,
             // Without this cursor, the entries of aborted transactions would be delivered.

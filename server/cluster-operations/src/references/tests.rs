@@ -76,3 +76,20 @@ async fn a_compacted_ledger_that_was_being_created_during_the_backup_is_kept() {
         assert_eq!(continued.is_some(), is_kept, "{has_view}");
     }
 }
+
+#[tokio::test]
+async fn an_index_of_chunks_that_is_newer_than_the_backup_is_kept() {
+    let list = LedgerList {
+        created_ms: 1,
+        ..LedgerList::default()
+    };
+    let (keys, path) = (SharedStore::default(), "/managed-ledgers/t/n/persistent/t");
+    keys.set(path, Some(list.encode()));
+    let (store, _) = Store::in_memory(&keys);
+    let references = References::read(&store).await.unwrap();
+    let label = Label::parse("managed-ledger t/n/persistent/t, cursor __hulse_chunks, birth 1/0");
+    assert_eq!(
+        references.continued_by(&store, 6, &label.unwrap(), true),
+        Some(format!("{path}/__hulse_chunks"))
+    );
+}
