@@ -35,8 +35,9 @@ impl LoadedTopic {
         ctx.end_load(None);
         self.ledgers = log.ledgers;
         self.subscriptions.update_delivery_cutoff(ctx);
+        let log_end = self.ledgers.entry_ranges().end();
         self.subscriptions
-            .restore_delayed_index(log.buckets, log.delayed, ctx);
+            .restore_delayed_index(log.buckets, log.delayed, log_end, ctx);
         self.termination = Termination::restored(log.terminated);
         if log.terminated.is_some() {
             self.subscriptions.set_terminated();

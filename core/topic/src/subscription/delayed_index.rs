@@ -79,20 +79,26 @@ pub(crate) type BlockCache = BTreeMap<BucketId, (u32, Vec<DelayedEntry>)>;
 const PENDING_BUCKET_ID: BucketId = -1;
 
 impl DelayedIndex {
-    /// Builds the index from saved buckets. Also returns those that cannot be decoded.
-    fn restore(saved: Vec<SavedBucket>) -> (DelayedIndex, Vec<BucketId>) {
-        let (mut delayed_index, mut undecodable) = (DelayedIndex::default(), Vec::new());
+    /// Builds the index from saved buckets. Also returns those that cannot be decoded, or do not fit the log.
+    fn restore(saved: Vec<SavedBucket>, log_end: Position) -> (DelayedIndex, Vec<BucketId>) {
+        let (mut delayed_index, mut unusable) = (DelayedIndex::default(), Vec::new());
         for SavedBucket { bucket, last, .. } in saved {
-            match encoding::decode_directory(last) {
+            // A restore of the metadata store can bring back a bucket without the end of its log. No cursor might
+            // ever pass those entries.
+            let is_within_log = |positions: &PositionSet| {
+                (positions.runs()).all(|run| Position::new(run.ledger, run.last) <= log_end)
+            };
+            let directory = encoding::decode_directory(last);
+            match directory.filter(|(_, positions)| is_within_log(positions)) {
                 Some((blocks, positions)) => {
                     delayed_index.positions.merge(&positions);
                     let found = Bucket { blocks, positions };
                     delayed_index.buckets.insert(bucket, found);
                 }
-                None => undecodable.push(bucket),
+                None => unusable.push(bucket),
             }
         }
-        (delayed_index, undecodable)
+        (delayed_index, unusable)
     }
 
     /// Changes whenever the set of buckets changes.

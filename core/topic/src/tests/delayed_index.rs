@@ -286,6 +286,16 @@ fn fully_acked_bucket_is_deleted() {
 }
 
 #[test]
+fn bucket_beyond_the_end_of_a_restored_log_is_deleted() {
+    let mut fixture = with_delayed_entries((0..20).map(|_| 10_000));
+    fixture.log.entries.split_off(&at(15));
+    restart(&mut fixture, Shared);
+    assert_eq!(fixture.log.buckets.len(), 1);
+    fixture.advance(10_000);
+    assert_eq!(fixture.take_deliveries(1).len(), 15);
+}
+
+#[test]
 fn corrupt_bucket_loses_no_message() {
     let mut fixture = with_delayed_entries((0..20).map(|index| 10_000 + index * 10_000));
     let blocks = fixture.log.buckets.values_mut().next().expect("a bucket");

@@ -30,23 +30,22 @@ impl Subscriptions {
         &mut self,
         saved: Vec<SavedBucket>,
         unindexed: Vec<(i64, u64)>,
+        log_end: Position,
         ctx: &mut Context<'_>,
     ) {
         self.unindexed = UnindexedLedgers::new(unindexed);
         if saved.is_empty() {
             return;
         }
-        let (delayed_index, undecodable) = DelayedIndex::restore(saved);
+        let (delayed_index, unusable) = DelayedIndex::restore(saved, log_end);
         self.delayed_index = Some(Box::new(delayed_index));
-        if !undecodable.is_empty() {
+        if !unusable.is_empty() {
             ctx.report(format!(
-                "{}: cannot decode {} delayed message buckets; their messages will be re-read from the log",
+                "{}: cannot decode {} delayed message buckets, or they name entries that are gone; their messages will be re-read from the log",
                 ctx.config.name,
-                undecodable.len()
+                unusable.len()
             ));
-            ctx.send_log_request(LogRequest::DeleteBuckets {
-                buckets: undecodable,
-            });
+            ctx.send_log_request(LogRequest::DeleteBuckets { buckets: unusable });
         }
     }
 
