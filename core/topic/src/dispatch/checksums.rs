@@ -44,6 +44,8 @@ impl Dispatcher {
             return;
         }
         if attempts < ATTEMPTS_MAX {
+            // The rollback counts the dropped copy as on its way, and would have nothing to send.
+            self.end_split(sender, position);
             self.send_again(sender, position, view);
         } else if attempts == ATTEMPTS_MAX {
             ctx.report(format!(

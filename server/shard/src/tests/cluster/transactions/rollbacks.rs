@@ -78,6 +78,13 @@ fn the_prefetched_rest_of_a_batch_does_not_take_its_aborted_part() {
     assert_eq!(cluster.backlog_of("sub"), 0);
 }
 
+#[test]
+fn an_aborted_part_of_a_batch_comes_again_if_it_was_damaged() {
+    let (mut cluster, batch) = with_split_batch();
+    let events = cluster.send(A, checksum_mismatch(batch));
+    assert_eq!(positions(&events), [batch]);
+}
+
 /// Java counts the aborted message as acknowledged, so its ack of the other names the whole entry.
 #[test]
 fn no_plain_ack_of_that_rest_takes_it() {
