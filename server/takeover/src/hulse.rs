@@ -61,6 +61,7 @@ pub(crate) async fn read(
             .binary_search_by_key(id, |it| it.ledger)
             .is_err()
     });
+    others.extend(list.undeleted_local_copies());
     list.properties
         .retain(|(key, _)| !key.starts_with(RESERVED) || key == DEAD_LETTERS_PROPERTY);
     let obsolete = std::mem::take(&mut list.obsolete_copies).into_iter();

@@ -32,6 +32,16 @@ impl LedgerList {
         all
     }
 
+    /// The listed ledgers that only the object store is to have, but whose deletion from the bookies is not
+    /// known to have happened.
+    #[must_use]
+    pub fn undeleted_local_copies(&self) -> Vec<i64> {
+        let dropped = dropped_ledgers::listed_in(self);
+        let offloaded = self.ledgers.iter().filter(|listed| !listed.is_local());
+        let ledgers = offloaded.map(|listed| listed.ledger);
+        ledgers.filter(|ledger| dropped.contains(ledger)).collect()
+    }
+
     /// Has the next load look for offloaded copies that are newer than this list.
     pub fn mark_restored(&mut self) {
         let next = self.highest_ledger().map_or(0, |last| last + 1);

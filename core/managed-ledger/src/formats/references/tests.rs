@@ -60,4 +60,5 @@ fn a_shortened_ledger_that_is_offloaded_is_read_from_its_copy_and_deleted() {
     assert_eq!(list.ledgers[0].entries, 10);
     assert!(!list.ledgers[0].is_local());
     assert_eq!(dropped_ledgers::listed_in(&list), [3]);
+    assert_eq!(list.undeleted_local_copies(), [3]);
 }
