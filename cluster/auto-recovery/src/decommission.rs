@@ -19,7 +19,7 @@ use crate::marks::{self, Mark};
 use crate::problems::probe;
 use crate::repair::LANES;
 use crate::worker::Worker;
-use crate::{Counters, Error, PlacementPolicy, Settings, Store, switches};
+use crate::{Counters, Error, PlacementPolicy, Settings, Store, restore, switches};
 
 /// The rounds in which every remaining ledger may fail before the command gives up.
 const FAILED_ROUNDS_MAX: u32 = 5;
@@ -117,6 +117,11 @@ async fn move_ledgers(
                 if store.get(&path).await?.is_none() {
                     return Err(Error::Failed(format!(
                         "{id} is no longer being decommissioned"
+                    )));
+                }
+                if restore::evidence(store).await?.is_some() {
+                    return Err(Error::Failed(format!(
+                        "{id} stays in the cluster, which is suspended until 'hulse cluster accept-restore' is run"
                     )));
                 }
                 let mut checks = Vec::new();

@@ -104,6 +104,18 @@ async fn a_failed_decommissioning_makes_its_bookie_writable_again() {
 }
 
 #[tokio::test]
+async fn a_decommissioning_ends_when_the_cluster_is_suspended() {
+    let cluster = Cluster::start(3).await;
+    cluster.write_closed(1, &[(&[0, 1], 5)]);
+    cluster.deregister(0);
+    let suspension = crate::restore::suspend(&cluster.store, "test", None);
+    suspension.await.unwrap();
+    let error = decommission(&cluster, "b0").await.unwrap_err();
+    assert!(error.to_string().contains("accept-restore"), "{error}");
+    assert_eq!(cluster.ensembles(1), "b0 b1");
+}
+
+#[tokio::test]
 async fn impossible_requests_are_refused_and_change_nothing() {
     let mut cluster = Cluster::start(3).await;
     cluster.settings.request_timeout = cluster.settings.retry_delay;
