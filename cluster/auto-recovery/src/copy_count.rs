@@ -1,7 +1,7 @@
 //! Finds the copies that a bookie has missed while an ack quorum went on without it.
 //!
 //! Hulse's bookies say how many entries they have of each ledger, so this reads only the entries that one has
-//! beyond the end of a ledger.
+//! beyond the end of a ledger, or of its own part in it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,6 +20,10 @@ const QUICK_TIMEOUT: Duration = Duration::from_secs(2);
 const QUICK_LAG: Duration = Duration::from_millis(500);
 
 const READS_PER_BATCH: usize = 16;
+
+/// A bookie with so many more entries than it should have is not searched for them. It then has a whole fragment
+/// that auto-recovery has moved.
+const SURPLUS_MAX: u64 = 10_000;
 
 /// By ledger, the bookies that have fewer of its entries than they should.
 pub type ShortCopies = BTreeMap<i64, Vec<String>>;
@@ -83,12 +87,15 @@ async fn find(
             let up_to_own = ledger.entry_counts(|bookie| last_entry(bookie).unwrap_or(-1));
             for (bookie, count) in counts.into_iter().filter(|(bookie, _)| has_counted(bookie)) {
                 let mut held = inventory.entries(ledger.id, bookie);
-                // So can the entries that were never confirmed.
-                let unconfirmed = ledger.entries_after_end(last_entry(bookie).unwrap_or(-1));
-                let most_unconfirmed = unconfirmed.clone().count() as u64;
-                if held >= count && held < count + most_unconfirmed {
-                    let found = count_held(connections, &bookies, bookie, ledger.id, unconfirmed);
-                    held = held.saturating_sub(found.await);
+                // So can the entries that were never confirmed, or that were under way when it was replaced.
+                let own_last = last_entry(bookie).unwrap_or(-1);
+                let mut extra = ledger.entries_after_leaving(bookie, own_last);
+                extra.push(ledger.entries_after_end(own_last));
+                for entries in extra {
+                    if (count..count + SURPLUS_MAX).contains(&held) {
+                        let found = count_held(connections, &bookies, bookie, ledger.id, entries);
+                        held = held.saturating_sub(found.await);
+                    }
                 }
                 if held.min(up_to_own[bookie]) < count {
                     short.entry(ledger.id).or_default().push(bookie.to_owned());
@@ -99,7 +106,8 @@ async fn find(
     Ok(short)
 }
 
-/// How many of these entries a bookie has, or 0 if it does not answer.
+/// How many of the first of these entries a bookie has, until a whole batch of them is absent. It is 0 if the
+/// bookie does not answer.
 async fn count_held(
     connections: &mut Connections,
     bookies: &Bookies,
@@ -108,7 +116,8 @@ async fn count_held(
     entries: Range<i64>,
 ) -> u64 {
     let mut held = 0;
-    for batch in Vec::from_iter(entries).chunks(READS_PER_BATCH) {
+    for first in entries.clone().step_by(READS_PER_BATCH) {
+        let batch = Vec::from_iter((first..entries.end).take(READS_PER_BATCH));
         let read = |entry: &i64| Request::Read {
             ledger,
             entry: *entry,
@@ -119,7 +128,11 @@ async fn count_held(
         let Ok(results) = connections.exchange(bookies, bookie, &requests).await else {
             return 0;
         };
-        held += results.iter().filter(|result| result.is_ok()).count() as u64;
+        let found = results.iter().filter(|result| result.is_ok()).count();
+        if found == 0 {
+            break;
+        }
+        held += found as u64;
     }
     held
 }

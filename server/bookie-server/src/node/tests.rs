@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hulse_auto_recovery::restore::{self, Loss};
-use hulse_auto_recovery::{Store, decommission, marks, rebuild};
+use hulse_auto_recovery::{Store, copy_count, decommission, marks, rebuild};
 use hulse_bookkeeper_client::BookieConnection;
 use hulse_bookkeeper_wire::registration::Address;
 use hulse_bookkeeper_wire::{
@@ -541,6 +541,35 @@ async fn a_read_behind_a_check_that_fails_is_not_reported_as_a_bad_copy() {
     assert_eq!(results.unwrap(), [Err(Status::IO), Err(Status::NO_LEDGER)]);
     cluster.keys.fail(None);
     bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn entries_from_after_its_replacement_do_not_hide_those_that_a_bookie_has_missed() {
+    let cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    for (ledger, of_a) in [(1, [0, 1, 2, 3]), (2, [0, 2, 3, 4])] {
+        cluster.name(ledger, &["a"], false);
+        for entry in of_a {
+            a.copy(ledger, entry).await.unwrap();
+        }
+        for entry in 3..5 {
+            b.copy(ledger, entry).await.unwrap();
+        }
+        let path = ledger_path(ledger);
+        let (value, _) = cluster.store.get(&path).await.unwrap().unwrap();
+        let mut stored = metadata::decode(&value).unwrap();
+        stored.segment.push(metadata::Segment {
+            ensemble_member: vec!["b".to_owned()],
+            first_entry_id: 3,
+        });
+        let closed = metadata::closed(stored, 4, 5);
+        cluster.keys.set(&path, Some(metadata::encode(&closed)));
+    }
+    let short = copy_count::find_quickly(&cluster.store, &cluster.recovery).await;
+    assert_eq!(short.unwrap(), [(2, vec!["a".to_owned()])].into());
+    a.node.stop().await;
+    b.node.stop().await;
 }
 
 #[tokio::test]
