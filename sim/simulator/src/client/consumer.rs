@@ -418,7 +418,8 @@ impl Consumer<'_> {
             } else if self.is_exhausted(&message) {
                 self.redeliver_after(message, Duration::ZERO);
             } else {
-                if self.client.library.is_careful() {
+                // No library takes an older copy out of its queue, and a cumulative ack would then pass it.
+                if self.client.library.is_careful() && !self.is_cumulative {
                     self.state
                         .queue
                         .retain(|queued| queued.delivery.place != place);

@@ -252,7 +252,7 @@ async fn attempt(
     };
     let (intended, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(is_intended);
     if !others.is_empty() {
-        if !was_hindered(site, process, started_at..world.now()) {
+        if !was_hindered(world, site, process, started_at..world.now()) {
             let text = format!("{command:?}: {}", others.join("; "));
             outcome::fail("takeover command fails", text);
         }
@@ -266,7 +266,7 @@ async fn attempt(
 
 /// Whether a command that ran during `period` has lost an answer of the metadata store, or could not
 /// use a bookie or the object store.
-fn was_hindered(site: &Site, command: Process, period: Range<Duration>) -> bool {
+fn was_hindered(world: &World, site: &Site, command: Process, period: Range<Duration>) -> bool {
     let server = site.metadata.as_ref().expect("the site is a cluster");
     let lacks_server = server.history(|history| {
         let has_lost_answer = history.interruptions(command, period.clone()).any(|event| {
@@ -283,7 +283,12 @@ fn was_hindered(site: &Site, command: Process, period: Range<Duration>) -> bool 
         has_lost_answer || lacks_bookie
     });
     let since = period.start.saturating_sub(AFTERMATH);
+    // All sites share one object store.
+    let lacks_objects = world.sites.iter().any(|other| {
+        (other.disturbances).overlaps(&[Switch::ObjectStoreErrors], since..period.end)
+    });
     lacks_server
+        || lacks_objects
         || site
             .disturbances
             .overlaps(&STORAGE_FAULTS, since..period.end)
