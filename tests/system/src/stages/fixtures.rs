@@ -162,10 +162,9 @@ fn node(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     project.run_with_program(example, "npm ci; npm test")?;
     // npm puts the package's own script named `hulse` first on the path.
     let on_path = project.on_path();
-    project.run(
-        example,
-        &format!("{on_path} npm exec --no -- hulse --version"),
-    )?;
+    let version = "timeout 10 npm exec --no -- hulse --version";
+    project.run(example, &format!("{on_path} {version}"))?;
+    project.run(example, &format!("{on_path} HULSE_BIN=hulse {version}"))?;
     project.run(example, "npm uninstall hulse-broker")?;
 
     for package in fixtures::npm(project.workspace, distribution)? {
