@@ -110,6 +110,7 @@ fn python(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     let tools = "pip install --quiet --no-compile -r requirements.txt mypy ruff";
     project.run(example, &in_venv(tools))?;
     project.run(source, &in_venv("ruff check .; mypy --strict hulse_broker"))?;
+    project.run(example, &in_venv("hulse --version"))?;
     project.run(example, &in_venv("pytest -n 3")).map(drop)
 }
 
@@ -189,7 +190,7 @@ fn go(project: &Project<'_>, distribution: &Distribution) -> Result<()> {
     project.run(&project.example, client)?;
     let from_sources = project.manual.block("CHECKOUT")?;
     for install in [&from_sources, project.manual.package_command()?] {
-        project.run(&project.example, install)?;
+        project.run(&project.example, &format!("rm -rf hulsetest; {install}"))?;
         project.run_with_program(&project.example, "go test -count=1 .")?;
     }
     project
