@@ -154,7 +154,7 @@ table! {
     FalseDuplicate "false-duplicate" {
         condition: "Deduplication drops a send whose sequence id its producer has recently left out, or has just used for another payload.",
         effect: "New messages are confirmed and dropped as duplicates, because their sequence ids do not rise.",
-        advice: "Give each message a higher sequence id than the last, from 1, or leave the ids to the library.",
+        advice: "Leave the ids to the library, or begin at 1 and give each new message a higher id than the last, also after a restart.",
         settings: &[],
     }
     UnnamedProducer "unnamed-producer" {
