@@ -325,7 +325,7 @@ impl Client {
                 if self.discovery.succeeded() > refreshes {
                     connections.on_refreshed(ctx, self.discovery.succeeded());
                 }
-                self.stop_writers_if_suspended();
+                self.stop_writing_if_suspended();
                 if self.discovery.has_run() {
                     for request in std::mem::take(&mut self.early_requests) {
                         self.on_request(request);
@@ -392,12 +392,17 @@ impl Client {
         };
         self.creates.remove(&op_id);
         ctx.reply(LedgerReply::Created { op_id, result });
-        self.stop_writers_if_suspended();
+        self.stop_writing_if_suspended();
     }
 
-    /// The restored metadata may not list their ledgers, so what they confirmed would be lost.
-    fn stop_writers_if_suspended(&mut self) {
+    /// The restored metadata may not list the writers' ledgers, so what they confirmed would be lost. And a topic that
+    /// listed a new ledger would seem to have passed the lower ids that the backup lacks.
+    fn stop_writing_if_suspended(&mut self) {
         if self.is_suspended() {
+            for op_id in std::mem::take(&mut self.creates).into_keys() {
+                let result = Err(LedgerError::Io(RESTORE_PENDING.to_owned()));
+                self.ctx.reply(LedgerReply::Created { op_id, result });
+            }
             self.writers.for_each(|writer| writer.fence(&mut self.ctx));
             self.reads.forget_all();
         }

@@ -2,7 +2,7 @@
 
 use hulse_bookkeeper_wire::recovery_keys::{mark_path, restore_path};
 use hulse_bookkeeper_wire::text_format;
-use hulse_model::ledger::LedgerError;
+use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
 
 use super::cluster::{Cluster, Condition, SECOND, assert_retryable, bookie_id, entries, quorum};
 use crate::Settings;
@@ -34,12 +34,32 @@ fn an_id_that_a_bookie_has_is_not_used_again() {
 }
 
 #[test]
+fn a_creation_that_is_under_way_fails_when_another_finds_its_id_used() {
+    let mut cluster = Cluster::new(1);
+    let backup = cluster.tree.clone();
+    cluster.filled(quorum(1, 1, 1), 1);
+    cluster.tree = backup;
+    let client = cluster.add_client();
+    let create = |op_id| LedgerRequest::Create {
+        op_id,
+        quorum: Some(quorum(1, 1, 1)),
+        custom: Vec::new(),
+    };
+    for op_id in [cluster.send(client, create), cluster.send(client, create)] {
+        match cluster.reply(client, op_id) {
+            LedgerReply::Created { result, .. } => assert_retryable(result, PENDING),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
 fn a_client_that_is_given_a_lower_id_stays_suspended_until_it_has_reported_that() {
     let mut cluster = Cluster::new(1);
     let backup = cluster.tree.clone();
     cluster.filled(quorum(1, 1, 1), 0);
     cluster.tree = backup;
-    cluster.send(0, |op_id| hulse_model::ledger::LedgerRequest::Create {
+    cluster.send(0, |op_id| LedgerRequest::Create {
         op_id,
         quorum: Some(quorum(1, 1, 1)),
         custom: Vec::new(),
