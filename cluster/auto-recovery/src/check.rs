@@ -9,6 +9,7 @@ use std::sync::Arc;
 use hulse_bookkeeper_wire::recovery_keys::RESTORE_PENDING;
 
 use crate::bookies::Bookies;
+use crate::closer::Closer;
 use crate::copy::{Copier, Extent};
 use crate::inventory::{Held, Inventory};
 use crate::lane::Attempt;
@@ -116,17 +117,30 @@ pub async fn run(
     if !repairs {
         return Ok(Report { damaged, ..report });
     }
-    let mut errors = repair(store, settings, &damaged).await?;
-    (checker.copier, checker.bookies) = (
-        Copier::new(store, settings, Arc::default())?,
-        Bookies::read(store).await?,
-    );
     // These entries have been counted.
     let mut ignore = |_| {};
     let mut checker = Checker {
         on_progress: &mut ignore,
         ..checker
     };
+    let mut errors = BTreeMap::new();
+    for damage in &mut damaged {
+        match finish_recovery(store, settings, damage.ledger).await {
+            Ok(false) => {}
+            // Only now is it known which entries the bookies should have.
+            Ok(true) => {
+                if let Some(closed) = checker.check(damage.ledger).await? {
+                    *damage = closed;
+                }
+            }
+            Err(error) => _ = errors.insert(damage.ledger, error.to_string()),
+        }
+    }
+    errors.extend(repair(store, settings, &damaged).await?);
+    (checker.copier, checker.bookies) = (
+        Copier::new(store, settings, Arc::default())?,
+        Bookies::read(store).await?,
+    );
     for damage in damaged {
         match checker.check(damage.ledger).await? {
             None => report.repaired.push(damage),
@@ -137,6 +151,24 @@ pub async fn run(
         }
     }
     Ok(report)
+}
+
+/// Closes a ledger whose recovery has begun, with any entries that no bookie can read. Until then its topic cannot
+/// open. Returns whether it was such a ledger.
+async fn finish_recovery(store: &Store, settings: &Settings, id: i64) -> Result<bool, Error> {
+    let Some(stored) = StoredLedger::read(store, id).await? else {
+        return Ok(false);
+    };
+    let ledger = stored.decode()?;
+    if ledger.is_open() || ledger.is_closed() {
+        return Ok(false);
+    }
+    let settings = Settings {
+        keeps_unreadable_entries: true,
+        ..settings.clone()
+    };
+    Closer::start(store, &settings).await?.close(id).await?;
+    Ok(true)
 }
 
 /// Works as one more replication worker. Returns why ledgers were not repaired.

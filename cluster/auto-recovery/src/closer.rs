@@ -26,6 +26,7 @@ impl Closer {
     pub(crate) async fn start(store: &Store, settings: &Settings) -> Result<Closer, Error> {
         let client = hulse_bookkeeper_client::Settings {
             accepts_restore: settings.accepts_restore,
+            keeps_unreadable_entries: settings.keeps_unreadable_entries,
             ledgers_root: store.root().to_owned(),
             request_timeout: settings.request_timeout,
             frame_bytes_max: settings.frame_bytes_max,

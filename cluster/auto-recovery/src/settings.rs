@@ -41,6 +41,8 @@ pub struct Settings {
     pub tls: Option<ClientSettings>,
     /// Only for `hulse cluster accept-restore`: ledgers are closed even if entries may be lost.
     pub accepts_restore: bool,
+    /// Only for `hulse cluster check --repair`: ledgers are closed even if every copy of an entry is bad.
+    pub keeps_unreadable_entries: bool,
 }
 
 impl Default for Settings {
@@ -62,6 +64,7 @@ impl Default for Settings {
             help_delay: Duration::from_secs(120),
             tls: None,
             accepts_restore: false,
+            keeps_unreadable_entries: false,
         }
     }
 }

@@ -104,9 +104,11 @@ impl Settings {
     #[must_use]
     pub fn judge_read_error(&self, error: LedgerError) -> LedgerError {
         match error {
-            LedgerError::NoIntactCopy(ledger, entry, causes)
-                if self.skip_missing_entries && !self.is_restored =>
-            {
+            LedgerError::NoIntactCopy(..) if self.is_restored => LedgerError::Io(format!(
+                "{error}. Run 'hulse cluster check --repair'. To give it up, run 'hulse cluster finish-restore' \
+                 and set autoSkipNonRecoverableData=true"
+            )),
+            LedgerError::NoIntactCopy(ledger, entry, causes) if self.skip_missing_entries => {
                 LedgerError::Corrupt(ledger, entry, causes)
             }
             other => other,

@@ -6,6 +6,11 @@
 //!    an ack quorum. The ledger ends before the first entry that so many fenced bookies deny having
 //!    that it cannot have been confirmed. An error or a timeout never counts as a denial.
 //! 4. Closes the metadata. If another recovery has closed it first, that result is adopted.
+//!
+//! An entry that no bookie can read fails step 3, and step 2 if it is the last. With
+//! [`keeps_unreadable_entries`](crate::Settings::keeps_unreadable_entries), it stays in the ledger, where reading
+//! it fails. An I/O error proves no fence, but the denials that end step 3 do: the writer can confirm neither that
+//! entry nor, as it confirms in order, a later one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,6 +33,10 @@ use crate::schedule::{Positions, prevents_ack, write_set, write_sets};
 /// entry found.
 const WINDOW_MIN: usize = 2;
 const WINDOW_MAX: usize = 64;
+
+/// The most unreadable entries in a row that are kept. A bookie that fails every request would seem to have no end
+/// of them.
+const UNREADABLE_RUN_MAX: usize = 1000;
 
 /// The last entry and the length.
 type End = (i64, u64);
@@ -132,7 +141,11 @@ impl Recovery {
                 let copy = probe.record(ctx, &ledger, bookie, entry, result);
                 let seen = copy.map_or(-1, |copy| copy.header().last_confirmed);
                 let (confirmed, quorum) = (confirmed.max(seen), ledger.quorum);
-                let fenced = probe.answered.without(probe.failed);
+                let mut unfenced = probe.failed;
+                if ctx.settings.keeps_unreadable_entries && probe.is_exhausted() {
+                    unfenced = unfenced.without(probe.unreadable);
+                }
+                let fenced = probe.answered.without(unfenced);
                 if write_sets(quorum).all(|set| prevents_ack(quorum, set, fenced)) {
                     Tail::new(ledger, confirmed).advance(ctx, connections)?
                 } else if probe.is_exhausted() {
@@ -151,7 +164,7 @@ impl Recovery {
                     tail.close(ctx)
                 } else if !probe.is_exhausted() {
                     Phase::Measuring(tail, probe)
-                } else if probe.failed.is_empty() {
+                } else if probe.failed.is_empty() || probe.is_kept_unreadable(ctx) {
                     // The entry is lost. It stays in the ledger, so that reading it fails.
                     tail.close(ctx)
                 } else {
@@ -174,6 +187,10 @@ struct Probe {
     /// Only if the operator accepts a restore. Otherwise these have failed.
     forgotten: Positions,
     failed: Positions,
+    /// They have answered with an I/O error or a damaged copy.
+    unreadable: Positions,
+    /// They have failed in a way that says nothing about their copy.
+    unknown: Positions,
     copy: Option<EncodedEntry>,
 }
 
@@ -198,6 +215,8 @@ impl Probe {
             absent: Positions::default(),
             forgotten: Positions::default(),
             failed: Positions::default(),
+            unreadable: Positions::default(),
+            unknown: Positions::default(),
             copy: None,
         }
     }
@@ -225,18 +244,36 @@ impl Probe {
             Ok(_) => {
                 ctx.bookies[bookie].set_last_error("digest mismatch".to_owned());
                 ctx.damaged.push((ledger.id, bookie));
+                self.unreadable.insert(position);
             }
             Err(Failure::Forgotten) if ctx.settings.accepts_restore => {
                 self.forgotten.insert(position);
             }
             Err(Failure::Absent) => self.absent.insert(position),
-            Err(_) => self.failed.insert(position),
+            Err(Failure::Forgotten) => self.failed.insert(position),
+            Err(Failure::Unreadable) => {
+                self.failed.insert(position);
+                self.unreadable.insert(position);
+            }
+            Err(Failure::Fenced | Failure::Unknown) => {
+                self.failed.insert(position);
+                self.unknown.insert(position);
+            }
         }
         None
     }
 
     fn is_exhausted(&self) -> bool {
         self.answered == self.asked
+    }
+
+    /// Whether every bookie has answered for the entry, and one of them has a bad copy. Call if none has a good one.
+    fn is_unreadable(&self) -> bool {
+        self.is_exhausted() && self.unknown.is_empty() && !self.unreadable.is_empty()
+    }
+
+    fn is_kept_unreadable(&self, ctx: &Context) -> bool {
+        ctx.settings.keeps_unreadable_entries && self.is_unreadable()
     }
 
     /// Whether the entry cannot have been confirmed, or its loss is accepted. A bookie that was restored
@@ -256,8 +293,13 @@ impl Probe {
         let errors = ctx
             .bookies
             .describe_errors(named.iter().map(|at| ensemble[at]));
+        let advice = if self.is_unreadable() && !ctx.settings.keeps_unreadable_entries {
+            ". If this lasts, run 'hulse cluster check --repair'"
+        } else {
+            ""
+        };
         LedgerError::Io(format!(
-            "ledger {} cannot be recovered: {text} ({errors})",
+            "ledger {} cannot be recovered: {text} ({errors}){advice}",
             ledger.id
         ))
     }
@@ -279,6 +321,8 @@ struct Tail {
     probes: VecDeque<Probe>,
     window: usize,
     has_ended: bool,
+    /// The unreadable entries that have been kept since the last readable one.
+    unreadable_run: usize,
     replication: Replication,
     /// Replacements are stored only on closing. Stored earlier, they would make another recovery
     /// read from bookies that do not have the entries yet.
@@ -294,6 +338,7 @@ impl Tail {
             probes: VecDeque::new(),
             window: WINDOW_MIN,
             has_ended: false,
+            unreadable_run: 0,
             fragments: Vec::new(),
             length: (confirmed < 0).then_some(0),
         })
@@ -320,10 +365,17 @@ impl Tail {
                 self.probes.pop_front();
                 self.window = WINDOW_MAX.min(self.window + 1);
                 self.length = Some(copy.header().length);
+                self.unreadable_run = 0;
                 self.replication.push(ctx, connections, copy);
             } else if probe.is_past_end(ctx, self.ledger.quorum) {
                 self.has_ended = true;
                 self.probes.clear();
+            } else if probe.is_kept_unreadable(ctx) && self.unreadable_run < UNREADABLE_RUN_MAX {
+                if !self.replication.skip_next() {
+                    break;
+                }
+                self.probes.pop_front();
+                self.unreadable_run += 1;
             } else if probe.is_exhausted() {
                 let text = format!("entry {} may have been confirmed", probe.entry);
                 return Err(probe.error(ctx, &self.ledger, &text));
@@ -350,7 +402,8 @@ impl Tail {
         } else if self.length.is_some() {
             self.close(ctx)
         } else {
-            let probe = Probe::send(ctx, connections, &self.ledger, self.end().0);
+            let last_readable = self.end().0 - self.unreadable_run as i64;
+            let probe = Probe::send(ctx, connections, &self.ledger, last_readable);
             Phase::Measuring(self, probe)
         })
     }

@@ -171,6 +171,17 @@ impl Replication {
         });
     }
 
+    /// For a recovery: passes over the next entry, of which there is nothing to send. Returns `false`, and must be
+    /// called again, while an earlier entry lacks its ack quorum.
+    pub(crate) fn skip_next(&mut self) -> bool {
+        while self.pop_confirmed().is_some() {}
+        if !self.is_idle() {
+            return false;
+        }
+        self.confirmed += 1;
+        true
+    }
+
     /// Records the end of an add. Bookies that have been replaced are ignored.
     pub(crate) fn on_added(&mut self, bookie: BookieIndex, entry: i64, succeeded: bool) {
         let Some(position) = self.fragment.position(bookie) else {

@@ -56,6 +56,9 @@ pub struct Settings {
     /// An operator accepts the losses of a restore. The client works while the cluster is suspended,
     /// and a recovery also ends before an entry that all its bookies may have forgotten.
     pub accepts_restore: bool,
+    /// An operator repairs the cluster. A recovery then closes a ledger with the entries of which every copy is bad.
+    /// Brokers do not, because a passing I/O error would make them add entries that never existed.
+    pub keeps_unreadable_entries: bool,
 }
 
 impl Default for Settings {
@@ -83,6 +86,7 @@ impl Default for Settings {
             unconfirmed_bytes_max: 32 * 1024 * 1024,
             bookie_lag_bytes_max: 64 * 1024 * 1024,
             accepts_restore: false,
+            keeps_unreadable_entries: false,
         }
     }
 }

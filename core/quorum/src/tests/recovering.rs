@@ -85,6 +85,49 @@ fn a_damaged_copy_is_not_a_denial() {
     assert_eq!(cluster.recover(ledger), Ok(end(1)));
 }
 
+fn damage_everywhere(cluster: &mut Cluster, ledger: i64, entry: i64) {
+    for bookie in &mut cluster.bookies {
+        let stored = bookie.entries_mut(ledger).unwrap();
+        stored.insert(entry, "damaged".into());
+    }
+}
+
+#[test]
+fn an_entry_without_a_good_copy_stays_in_the_ledger_only_for_an_operator() {
+    for damaged in [vec![0], vec![4], vec![2, 4], vec![3, 4]] {
+        let mut cluster = Cluster::new(3);
+        let ledger = cluster.filled(quorum(3, 3, 2), 5);
+        for entry in &damaged {
+            damage_everywhere(&mut cluster, ledger, *entry);
+        }
+        assert_retryable(cluster.recover(ledger), "hulse cluster check --repair");
+
+        cluster.settings.keeps_unreadable_entries = true;
+        cluster.conditions[2] = Condition::Down;
+        assert_retryable(cluster.recover(ledger), "may have been confirmed");
+        cluster.conditions[2] = Condition::Up;
+        let last_readable = (0..5).rfind(|entry| !damaged.contains(entry)).unwrap();
+        let (_, length) = end(last_readable + 1);
+        assert_eq!(cluster.recover(ledger), Ok((4, length)), "{damaged:?}");
+        assert_eq!(cluster.read(0, ledger, 1..2), Ok(entries(1..2)));
+        assert_eq!(cluster.append(ledger, 5), Err(LedgerError::Fenced(ledger)));
+    }
+}
+
+#[test]
+fn bookies_that_fail_every_request_give_a_ledger_no_end() {
+    let mut cluster = Cluster::new(3);
+    let ledger = cluster.filled(quorum(3, 3, 2), 2);
+    cluster.settings.keeps_unreadable_entries = true;
+    cluster.conditions.fill(Condition::Faulty);
+    assert_retryable(
+        cluster.recover(ledger),
+        "entry 1000 may have been confirmed",
+    );
+    cluster.conditions.fill(Condition::Up);
+    assert_eq!(cluster.recover(ledger), Ok(end(2)));
+}
+
 #[test]
 fn every_read_of_a_recovery_fences() {
     let mut cluster = Cluster::new(3);

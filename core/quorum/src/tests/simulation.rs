@@ -69,11 +69,12 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn new(seed: u64) -> Simulation {
+    fn new(seed: u64, keeps_unreadable_entries: bool) -> Simulation {
         let mut rng = SimRng::new(seed);
         let mut cluster = Cluster::default();
         cluster.seed = seed;
         cluster.is_anonymous = seed % 2 == 1;
+        cluster.settings.keeps_unreadable_entries = keeps_unreadable_entries;
         cluster.settings.request_timeout = 4 * SECOND;
         cluster.settings.speculative_read_timeout = SECOND;
         (0..BOOKIES).for_each(|_| _ = cluster.add_bookie());
@@ -254,11 +255,22 @@ impl Simulation {
         }
     }
 
-    fn heal_and_check(&mut self) {
-        let ledger = self.ledger;
+    fn run_faults(&mut self) {
+        let closing_from = self.rng.below(STEPS * 3 / 4);
+        for step in 0..STEPS {
+            self.step(step >= closing_from);
+        }
+    }
+
+    fn heal(&mut self) {
         self.cluster.conditions.fill(Condition::Up);
         self.cluster.wait(20 * SECOND);
         self.check_replies();
+    }
+
+    fn heal_and_check(&mut self) {
+        let ledger = self.ledger;
+        self.heal();
         assert_eq!(
             (self.replied, self.pending.len()),
             (self.sent, 0),
@@ -308,17 +320,18 @@ impl Simulation {
 }
 
 /// `HULSE_QUORUM_SEEDS` sets the number of runs.
+fn seeds() -> u64 {
+    std::env::var("HULSE_QUORUM_SEEDS").map_or(500, |text| text.parse().unwrap())
+}
+
 #[test]
 fn no_confirmed_entry_is_lost_and_all_recoveries_agree() {
-    let seeds = std::env::var("HULSE_QUORUM_SEEDS").map_or(500, |text| text.parse().unwrap());
+    let seeds = seeds();
     let (mut confirmed, mut changes, mut closed_under_faults) = (0, 0, 0);
     for seed in 0..seeds {
         println!("seed {seed}");
-        let mut simulation = Simulation::new(seed);
-        let closing_from = simulation.rng.below(STEPS * 3 / 4);
-        for step in 0..STEPS {
-            simulation.step(step >= closing_from);
-        }
+        let mut simulation = Simulation::new(seed, false);
+        simulation.run_faults();
         closed_under_faults += simulation.ends.len() as u64;
         simulation.heal_and_check();
         confirmed += simulation.confirmed as u64;
@@ -330,4 +343,23 @@ fn no_confirmed_entry_is_lost_and_all_recoveries_agree() {
         totals.iter().all(|total| *total > seeds / 3),
         "the faults leave too little progress"
     );
+}
+
+/// Passing I/O errors can make such a recovery add entries that never existed, so the end may be too late.
+#[test]
+fn a_recovery_that_keeps_unreadable_entries_loses_no_confirmed_one() {
+    for seed in 0..seeds() {
+        println!("seed {seed}");
+        let mut simulation = Simulation::new(seed, true);
+        simulation.run_faults();
+        simulation.heal();
+        let (ledger, confirmed) = (simulation.ledger, simulation.confirmed);
+        let end = simulation.cluster.recover(ledger).unwrap();
+        simulation.ends.insert(end);
+        assert_eq!(simulation.ends.len(), 1, "all agree on the end");
+        if confirmed > 0 {
+            let read = simulation.cluster.read(CLIENTS, ledger, 0..confirmed);
+            assert_eq!(read, Ok(entries(0..confirmed)));
+        }
+    }
 }

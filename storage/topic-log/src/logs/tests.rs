@@ -430,7 +430,11 @@ fn an_entry_without_an_intact_copy_is_skipped_only_with_auto_skip_and_not_after_
         assert_eq!(damaged.len(), usize::from(is_skipped));
         match result {
             Ok(entries) => assert!(is_skipped && entries.is_empty()),
-            Err(error) => assert!(!is_skipped && error.to_string().contains("autoSkip")),
+            Err(error) => {
+                let text = error.to_string();
+                assert!(!is_skipped && text.contains("autoSkip"), "{text}");
+                assert_eq!(text.contains("finish-restore"), is_restored, "{text}");
+            }
         }
     }
 }
