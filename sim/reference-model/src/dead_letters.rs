@@ -78,11 +78,24 @@ impl Model {
         let copies = &self.logs[&session.log].copies;
         let ids = copies.range((position, 0)..=(position, u32::MAX));
         for id in Vec::from_iter(ids.map(|(_, id)| *id)) {
+            // The transaction's abort would be a later failure.
+            let is_held =
+                !is_in_transaction && self.may_be_held_by_transaction(session.subscription, id);
             let progress = self.progress(session.subscription, id);
             progress.is_rejected = true;
             progress.first_rejection.get_or_insert(rejection);
-            progress.last_rejection = Some(rejection);
+            if !is_held {
+                progress.last_rejection = Some(rejection);
+            }
         }
+    }
+
+    /// Whether a transaction that has acknowledged a message may still be open.
+    fn may_be_held_by_transaction(&self, subscription: usize, id: MessageId) -> bool {
+        let progress = self.subscriptions[subscription].messages.get(&id);
+        let acks = progress.into_iter().flat_map(|progress| &progress.acks);
+        acks.filter_map(|ack| ack.transaction)
+            .any(|number| !self.has_ended(number, self.now))
     }
 
     /// Whether the broker may have counted a failed delivery. No client knows what was on its way when

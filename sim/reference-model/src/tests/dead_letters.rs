@@ -85,3 +85,23 @@ fn only_a_dead_letter_of_another_key_may_overtake() {
         assert_eq!(history.move_message(first), found);
     }
 }
+
+#[test]
+fn a_message_that_a_transaction_holds_fails_with_its_abort_and_not_with_a_nack() {
+    for (aborts_first, found) in [(true, &["dead letter overtaken"][..]), (false, &[])] {
+        let mut history = with_policy(|_| {});
+        let mut session = history.attach();
+        let [first, second] = [PLAIN; 2].map(|it| history.store_and_deliver(&mut session, it));
+        let transaction = history.begin(1);
+        history.acknowledge(&session, first, Some(transaction));
+        if aborts_first {
+            history.end(transaction, false);
+        }
+        for message in [first, second] {
+            history.next().reject(&session, message.place.0);
+        }
+        assert_eq!(history.move_message(second), NONE);
+        history.end(transaction, false);
+        assert_eq!(history.move_message(first), found);
+    }
+}
