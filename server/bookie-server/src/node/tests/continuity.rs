@@ -262,11 +262,14 @@ async fn a_repeated_acceptance_keeps_the_newer_ledgers_below_one_that_it_has_kep
     let attempt = || restore::survey(store, settings, false, is_wanted, |_| Ok(true));
     let interrupted = attempt().await.unwrap();
     interrupted.salvage[&higher].keep(store).await.unwrap();
-    let repeated = attempt().await.unwrap();
-    assert_eq!(
-        Vec::from_iter(repeated.salvage.into_keys()),
-        [lower, higher]
-    );
+    // Each attempt takes an id, so the counter soon passes the kept ledger.
+    for _ in 0..3 {
+        let repeated = attempt().await.unwrap();
+        assert_eq!(
+            Vec::from_iter(repeated.salvage.into_keys()),
+            [lower, higher]
+        );
+    }
     a.node.stop().await;
 }
 
