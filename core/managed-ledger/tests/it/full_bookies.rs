@@ -152,13 +152,17 @@ fn a_cursor_too_large_for_its_node_keeps_its_stored_state() {
 
 #[test]
 fn the_next_owner_deletes_the_ledger_that_a_cursor_has_left() {
-    let mut log = Log::new(1);
-    log.set_full(true);
-    log.fixture.storage.undeletable = true;
-    assert_eq!(log.save(Reset("two".into())), Ok(()));
-    log.fixture.storage.undeletable = false;
-    assert_eq!(log.crash_and_open(), "two");
-    assert!(log.fixture.storage.ledgers.is_empty());
+    // If a ledger can be created, the one that the cursor has left is not its newest.
+    for uncreatable in [false, true] {
+        let mut log = Log::new(1);
+        log.set_full(true);
+        log.fixture.storage.uncreatable = uncreatable;
+        log.fixture.storage.undeletable = true;
+        assert_eq!(log.save(Reset("two".into())), Ok(()));
+        log.fixture.storage.undeletable = false;
+        assert_eq!(log.crash_and_open(), "two");
+        assert!(log.fixture.storage.ledgers.is_empty());
+    }
 }
 
 /// Each record is a number: a snapshot is the state, and a delta replaces it.

@@ -318,6 +318,7 @@ fn a_seek_or_a_reader_begins_with_the_messages_that_it_would_cut() {
             target: target.clone(),
         },
     );
+    assert_eq!(first_unacked(&fixture), 1, "B0 must not be trimmed");
     assert_eq!(drain(&mut fixture), [1, 4, 3, 5]);
     let (subscription, properties) = ("new".to_owned(), Vec::new());
     assert_done(

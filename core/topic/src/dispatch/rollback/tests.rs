@@ -228,6 +228,26 @@ fn repeats_end_the_doubt_about_plain_acks() {
 }
 
 #[test]
+fn a_repeat_leaves_a_message_processed_where_it_may_be() {
+    let after = |message| Place::after(at(message));
+    let mut rollback = Rollback::new();
+    rollback.on_sent(Place::FIRST..after(1));
+    rollback.on_ack(Named::in_transaction(after(0)));
+    rollback.on_held();
+    rollback.on_ended(false);
+    rollback.on_sent(Place::FIRST..after(1));
+    // If this names the second copy of 1, the application has processed 0 again.
+    rollback.on_ack(Named {
+        end: after(1),
+        is_plain: true,
+        may_precede_batch: false,
+    });
+    rollback.repeat(&rollback.given_back());
+    assert!(rollback.missing().has_any_of(at(0)));
+    assert!(rollback.possibly_given_back().any(Places::is_empty));
+}
+
+#[test]
 fn a_plain_ack_that_a_held_one_has_overtaken_rules_out_no_copy() {
     let after = |message| Place::after(at(message));
     let plain = |message| Named {
