@@ -228,7 +228,7 @@ fn repeats_end_the_doubt_about_plain_acks() {
 }
 
 #[test]
-fn a_repeat_leaves_a_message_processed_where_it_may_be() {
+fn sending_a_message_again_does_not_mark_it_as_unprocessed() {
     let after = |message| Place::after(at(message));
     let mut rollback = Rollback::new();
     rollback.on_sent(Place::FIRST..after(1));
