@@ -23,7 +23,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::held_calls::HeldCalls;
+use crate::held_calls::{HeldCalls, LedgerChecks};
+use crate::id_checks::{HeldIdChecks, is_id_check};
 use crate::server::Context;
 use crate::store::{self, Inbox, Request};
 
@@ -62,6 +63,7 @@ struct Connection {
     number: u64,
     session: Session,
     held: HeldCalls,
+    id_checks: HeldIdChecks,
     /// The client has asked for this bookie's identity.
     is_identified: bool,
     input: BytesMut,
@@ -90,6 +92,7 @@ pub(crate) async fn serve(
     let (inbox, replies) = Inbox::new();
     let mut connection = Connection {
         held: HeldCalls::new(context.checks.clone()),
+        id_checks: HeldIdChecks::default(),
         is_identified: false,
         context,
         number,
@@ -149,6 +152,11 @@ impl Connection {
                 self.is_tls = true;
             }
             let wants_input = accepts_requests && unsent < OUTPUT_BYTES_MAX && self.has_capacity();
+            let generations = self
+                .context
+                .checks
+                .as_deref()
+                .map(LedgerChecks::generations);
             yield_if_inline().await;
             tokio::task::coop::consume_budget().await;
             tokio::select! {
@@ -161,10 +169,16 @@ impl Connection {
                 Some(reply) = self.replies.recv() => self.on_reply(reply),
                 Some(released) = self.held.released(self.is_identified) => {
                     for (call, verdict) in released {
-                        match verdict {
-                            Ok(()) => self.serve_call(call),
-                            Err(status) => self.session.refuse(call, status),
-                        }
+                        self.on_released(call, verdict);
+                    }
+                }
+                Some((calls, verdict)) = self.id_checks.released(generations) => {
+                    if verdict.is_err() {
+                        // The witness looks at the store now, and suspends the cluster if it is older.
+                        self.context.changed.notify_one();
+                    }
+                    for call in calls {
+                        self.on_released(call, verdict);
                     }
                 }
                 Some(Ok(call)) = self.long_polls.join_next() => {
@@ -180,7 +194,7 @@ impl Connection {
     }
 
     fn pending(&self) -> usize {
-        self.session.pending() + self.held.count()
+        self.session.pending() + self.held.count() + self.id_checks.count()
     }
 
     fn has_capacity(&self) -> bool {
@@ -242,12 +256,22 @@ impl Connection {
             _ if is_read && !self.is_identified && context.mode.is_suspended() => {
                 return self.session.refuse(call, Status::UNKNOWN_LEDGER_STATE);
             }
+            _ if self.is_identified && is_id_check(&call, &context.lookup) => {
+                return self.id_checks.hold(call);
+            }
             _ => match self.held.pass(call, self.is_identified) {
                 Some(call) => return self.serve_call(call),
                 None => return,
             },
         };
         call.tag.respond(result, self.session.output());
+    }
+
+    fn on_released(&mut self, call: Call, verdict: Result<(), Status>) {
+        match verdict {
+            Ok(()) => self.serve_call(call),
+            Err(status) => self.session.refuse(call, status),
+        }
     }
 
     fn serve_call(&mut self, Call { tag, operation }: Call) {

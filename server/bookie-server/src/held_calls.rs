@@ -15,11 +15,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::id_checks::Generations;
 use crate::store::{WRITE_OVERHEAD_BYTES, queued_bytes};
 
 /// How long requests wait for the metadata store before they fail.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// What a server needs to know as a member of a cluster.
 pub(crate) struct Membership {
@@ -27,6 +28,7 @@ pub(crate) struct Membership {
     pub(crate) id: String,
     /// The answer to identity requests, which is also in the registration.
     pub(crate) identity: String,
+    pub(crate) generations: Generations,
 }
 
 /// The checks that the connections share.
@@ -54,6 +56,10 @@ impl LedgerChecks {
 
     pub(crate) fn identity(&self) -> &str {
         &self.membership.identity
+    }
+
+    pub(crate) fn generations(&self) -> &Generations {
+        &self.membership.generations
     }
 
     pub(crate) fn gate(&self) -> &Gate {

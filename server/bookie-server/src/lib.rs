@@ -12,6 +12,7 @@ mod connection;
 mod directory;
 mod disk_monitor;
 mod held_calls;
+mod id_checks;
 mod long_polls;
 mod metrics;
 mod mode;

@@ -168,6 +168,7 @@ impl Node {
             store: store.clone(),
             id: id.to_owned(),
             identity: identity.clone(),
+            generations: witness.generations(),
         };
         let server_settings = settings.server.clone();
         let open = move || Server::open(directory, &server_settings, Some(membership));

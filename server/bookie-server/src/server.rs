@@ -55,7 +55,7 @@ pub(crate) struct Context {
     pub(crate) long_polls: Arc<LongPolls>,
     /// `None` outside a cluster.
     pub(crate) checks: Option<Arc<LedgerChecks>>,
-    /// Told after each change of the disk.
+    /// Wakes the witness: after each change of the disk, and if the store seems older than the disk.
     pub(crate) changed: Arc<Notify>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) disk_monitor: Arc<DiskMonitor>,

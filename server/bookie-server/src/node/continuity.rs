@@ -15,11 +15,12 @@ use hulse_bookie::node::{Continuity, GENERATION_FILE, Generation};
 use hulse_bookkeeper_wire::recovery_keys::{StoredGeneration, generation_path, restore_path};
 use hulse_io::Disk;
 use hulse_metadata_store::{Condition, Expect};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use super::cookie::Cookie;
 use super::{Ending, Status};
 use crate::held_calls::LedgerChecks;
+use crate::id_checks::Generations;
 use crate::{DataDirectory, Handle};
 
 /// The least time between two raises.
@@ -44,6 +45,8 @@ pub(super) struct Witness {
     origin: u64,
     /// Locked from a read of the keys until what follows from it is done.
     generation: Mutex<Generation>,
+    /// What the disk has, for readers that must not wait for that lock.
+    saved: watch::Sender<Generation>,
 }
 
 impl Witness {
@@ -64,7 +67,12 @@ impl Witness {
             status: Arc::clone(status),
             origin: origin.map_err(disk_error)?,
             generation: Mutex::new(generation),
+            saved: watch::Sender::new(generation),
         })
+    }
+
+    pub(super) fn generations(&self) -> Generations {
+        Generations::new(&self.store, &self.id, self.saved.subscribe())
     }
 
     /// Whether the disk may lack what the bookie has confirmed. Call before the log is opened.
@@ -278,7 +286,9 @@ impl Witness {
 
     async fn save(&self, generation: Generation) -> Result<(), Error> {
         let disk = Arc::clone(&self.disk);
-        (super::blocking(move || generation.save(&*disk)).await?).map_err(disk_error)
+        (super::blocking(move || generation.save(&*disk)).await?).map_err(disk_error)?;
+        self.saved.send_replace(generation);
+        Ok(())
     }
 
     fn path(&self) -> String {

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use hulse_bookkeeper_wire::extensions::identity_request;
+use hulse_bookkeeper_wire::frame::LAST_ENTRY;
 use hulse_bookkeeper_wire::recovery_keys::StoredGeneration;
 
 use super::*;
@@ -48,6 +50,21 @@ impl Cluster {
             bookie.add(ledger, entry).await.unwrap();
         }
         ledger
+    }
+}
+
+impl Bookie {
+    /// Asks as a broker does before it uses a new ledger id.
+    async fn check_id(&self, ledger: i64) -> Result<(), Status> {
+        let read = Request::Read {
+            ledger,
+            entry: LAST_ENTRY,
+            fence: None,
+            high_priority: false,
+        };
+        let mut connection = BookieConnection::new(self.address.clone(), None, 1 << 20);
+        let results = connection.exchange(&[identity_request(), read]).await;
+        results.unwrap().remove(1).map(drop)
     }
 }
 
@@ -212,6 +229,40 @@ async fn a_restore_is_noticed_even_if_the_generation_was_not_raised_since_the_ba
         assert!(!cluster.has(SUSPENDED));
         a.node.stop().await;
     }
+}
+
+#[tokio::test]
+async fn no_id_counts_as_unused_from_the_moment_of_a_restore_until_its_acceptance() {
+    let mut cluster = Cluster::new();
+    let mut a = cluster.start("a", "a").await.unwrap();
+    let (backup, generation) = (cluster.keys.back_up(), cluster.generation());
+    let ledger = cluster.fill(&[("a", &a)], 1).await;
+    wait_until(async || cluster.generation() > generation).await;
+    // The second raise shows that the disk has recorded the first.
+    a.add(ledger, 1).await.unwrap();
+    wait_until(async || cluster.generation() > generation + 1).await;
+    a.node.membership.shutdown().await;
+    let on_other_bookies = ledger + 1;
+    assert_eq!(a.check_id(on_other_bookies).await, Err(Status::NO_LEDGER));
+
+    // Nothing tells this witness of the restore.
+    let (changes, handle) = (cluster.store.changes(&[]).unwrap(), a.node.server.handle());
+    handle.context().changed.notify_one();
+    handle.context().changed.notified().await;
+    cluster.keys.restore(backup);
+    (a.node.membership).spawn(std::sync::Arc::clone(&a.node.witness).keep(handle, changes));
+
+    let refused = Err(Status::UNKNOWN_LEDGER_STATE);
+    assert_eq!(a.check_id(on_other_bookies).await, refused);
+    assert_eq!(a.check_id(ledger).await, Ok(()));
+    let before_its_next_check = Duration::from_secs(20);
+    let suspension = wait_until(async || cluster.has(SUSPENDED));
+    let noticed = tokio::time::timeout(before_its_next_check, suspension).await;
+    assert!(noticed.is_ok(), "the refusal has not woken the witness");
+
+    cluster.accept_restore().await;
+    assert_eq!(a.check_id(1 << 32).await, Err(Status::NO_LEDGER));
+    a.node.stop().await;
 }
 
 #[tokio::test]
