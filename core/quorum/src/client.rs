@@ -396,12 +396,16 @@ impl Client {
     }
 
     /// The restored metadata may not list the writers' ledgers, so what they confirmed would be lost. And a topic that
-    /// listed a new ledger would seem to have passed the lower ids that the backup lacks.
+    /// listed a new ledger would seem to have passed the lower ids that the backup lacks. A recovery would miss the
+    /// entries on bookies that joined the ensemble after the backup.
     fn stop_writing_if_suspended(&mut self) {
         if self.is_suspended() {
             for op_id in std::mem::take(&mut self.creates).into_keys() {
                 let result = Err(LedgerError::Io(RESTORE_PENDING.to_owned()));
                 self.ctx.reply(LedgerReply::Created { op_id, result });
+            }
+            for ledger in Vec::from_iter(self.recoveries.keys().copied()) {
+                self.finish_recovery(ledger, Err(LedgerError::Io(RESTORE_PENDING.to_owned())));
             }
             self.writers.for_each(|writer| writer.fence(&mut self.ctx));
             self.reads.forget_all();

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::held_calls::{HeldCalls, LedgerChecks};
-use crate::id_checks::{HeldIdChecks, is_id_check};
+use crate::restore_checks::{RestoreChecks, StoreState, needs_restore_check};
 use crate::server::Context;
 use crate::store::{self, Inbox, Request};
 
@@ -63,7 +63,7 @@ struct Connection {
     number: u64,
     session: Session,
     held: HeldCalls,
-    id_checks: HeldIdChecks,
+    restore_checks: RestoreChecks,
     /// The client has asked for this bookie's identity.
     is_identified: bool,
     input: BytesMut,
@@ -92,7 +92,7 @@ pub(crate) async fn serve(
     let (inbox, replies) = Inbox::new();
     let mut connection = Connection {
         held: HeldCalls::new(context.checks.clone()),
-        id_checks: HeldIdChecks::default(),
+        restore_checks: RestoreChecks::default(),
         is_identified: false,
         context,
         number,
@@ -169,17 +169,14 @@ impl Connection {
                 Some(reply) = self.replies.recv() => self.on_reply(reply),
                 Some(released) = self.held.released(self.is_identified) => {
                     for (call, verdict) in released {
-                        self.on_released(call, verdict);
+                        match verdict {
+                            Ok(()) => self.serve_call(call),
+                            Err(status) => self.session.refuse(call, status),
+                        }
                     }
                 }
-                Some((calls, verdict)) = self.id_checks.released(generations) => {
-                    if verdict.is_err() {
-                        // The witness looks at the store now, and suspends the cluster if it is older.
-                        self.context.changed.notify_one();
-                    }
-                    for call in calls {
-                        self.on_released(call, verdict);
-                    }
+                Some((state, calls)) = self.restore_checks.released(generations) => {
+                    self.on_store_compared(state, calls);
                 }
                 Some(Ok(call)) = self.long_polls.join_next() => {
                     self.session.read(call.tag, call.read, None);
@@ -194,7 +191,7 @@ impl Connection {
     }
 
     fn pending(&self) -> usize {
-        self.session.pending() + self.held.count() + self.id_checks.count()
+        self.session.pending() + self.held.count() + self.restore_checks.count()
     }
 
     fn has_capacity(&self) -> bool {
@@ -256,8 +253,8 @@ impl Connection {
             _ if is_read && !self.is_identified && context.mode.is_suspended() => {
                 return self.session.refuse(call, Status::UNKNOWN_LEDGER_STATE);
             }
-            _ if self.is_identified && is_id_check(&call, &context.lookup) => {
-                return self.id_checks.hold(call);
+            _ if self.is_identified && needs_restore_check(&call, &context.lookup) => {
+                return self.restore_checks.hold(call);
             }
             _ => match self.held.pass(call, self.is_identified) {
                 Some(call) => return self.serve_call(call),
@@ -267,10 +264,18 @@ impl Connection {
         call.tag.respond(result, self.session.output());
     }
 
-    fn on_released(&mut self, call: Call, verdict: Result<(), Status>) {
-        match verdict {
-            Ok(()) => self.serve_call(call),
-            Err(status) => self.session.refuse(call, status),
+    fn on_store_compared(&mut self, state: StoreState, calls: Vec<Call>) {
+        if state == StoreState::InDoubt {
+            // The witness looks at the store now, and suspends the cluster if it is older.
+            self.context.changed.notify_one();
+        }
+        for call in calls {
+            if !state.allows(&call) {
+                // Clients take an I/O error for a bad copy, and an unknown state for lost entries.
+                self.session.refuse(call, Status::READ_ONLY);
+            } else if let Some(call) = self.held.pass(call, self.is_identified) {
+                self.serve_call(call);
+            }
         }
     }
 

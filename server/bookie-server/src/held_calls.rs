@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::id_checks::Generations;
+use crate::restore_checks::Generations;
 use crate::store::{WRITE_OVERHEAD_BYTES, queued_bytes};
 
 /// How long requests wait for the metadata store before they fail.

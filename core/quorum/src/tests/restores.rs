@@ -4,7 +4,9 @@ use hulse_bookkeeper_wire::recovery_keys::{mark_path, restore_path};
 use hulse_bookkeeper_wire::text_format;
 use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
 
-use super::cluster::{Cluster, Condition, SECOND, assert_retryable, bookie_id, entries, quorum};
+use super::cluster::{
+    Cluster, Condition, Message, SECOND, assert_retryable, bookie_id, entries, quorum,
+};
 use crate::Settings;
 
 const PENDING: &str = "hulse cluster accept-restore";
@@ -50,6 +52,22 @@ fn a_creation_that_is_under_way_fails_when_another_finds_its_id_used() {
             LedgerReply::Created { result, .. } => assert_retryable(result, PENDING),
             other => panic!("{other:?}"),
         }
+    }
+}
+
+#[test]
+fn a_recovery_that_is_under_way_fails_when_the_restore_is_noticed() {
+    let mut cluster = Cluster::new(1);
+    let ledger = cluster.filled(quorum(1, 1, 1), 1);
+    let client = cluster.add_client();
+    let op_id = cluster.send(client, |op_id| LedgerRequest::Recover { op_id, ledger });
+    let is_not_for_bookie = |message: &Message| !matches!(message, Message::Bookie(..));
+    while cluster.step(is_not_for_bookie) {}
+    cluster.write_key(&restore_path("/ledgers"), Some("evidence".into()));
+    while cluster.step(is_not_for_bookie) {}
+    match cluster.reply(client, op_id) {
+        LedgerReply::Recovered { result, .. } => assert_retryable(result, PENDING),
+        other => panic!("{other:?}"),
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::sync::{Mutex, watch};
 use super::cookie::Cookie;
 use super::{Ending, Status};
 use crate::held_calls::LedgerChecks;
-use crate::id_checks::Generations;
+use crate::restore_checks::Generations;
 use crate::{DataDirectory, Handle};
 
 /// The least time between two raises.

@@ -54,12 +54,12 @@ impl Cluster {
 }
 
 impl Bookie {
-    /// Asks as a broker does before it uses a new ledger id.
-    async fn check_id(&self, ledger: i64) -> Result<(), Status> {
+    /// Asks as a broker does before it uses a new ledger id, or with a fence as its recovery does.
+    async fn last_entry(&self, ledger: i64, fence: Option<MasterKey>) -> Result<(), Status> {
         let read = Request::Read {
             ledger,
             entry: LAST_ENTRY,
-            fence: None,
+            fence,
             high_priority: false,
         };
         let mut connection = BookieConnection::new(self.address.clone(), None, 1 << 20);
@@ -232,36 +232,46 @@ async fn a_restore_is_noticed_even_if_the_generation_was_not_raised_since_the_ba
 }
 
 #[tokio::test]
-async fn no_id_counts_as_unused_from_the_moment_of_a_restore_until_its_acceptance() {
+async fn from_the_moment_of_a_restore_no_id_counts_as_unused_and_no_ledger_is_recovered() {
     let mut cluster = Cluster::new();
     let mut a = cluster.start("a", "a").await.unwrap();
+    let ledger = cluster.fill(&[("a", &a)], 0).await;
     let (backup, generation) = (cluster.keys.back_up(), cluster.generation());
-    let ledger = cluster.fill(&[("a", &a)], 1).await;
+    a.add(ledger, 0).await.unwrap();
     wait_until(async || cluster.generation() > generation).await;
     // The second raise shows that the disk has recorded the first.
     a.add(ledger, 1).await.unwrap();
     wait_until(async || cluster.generation() > generation + 1).await;
     a.node.membership.shutdown().await;
     let on_other_bookies = ledger + 1;
-    assert_eq!(a.check_id(on_other_bookies).await, Err(Status::NO_LEDGER));
+    assert_eq!(
+        a.last_entry(on_other_bookies, None).await,
+        Err(Status::NO_LEDGER)
+    );
 
-    // Nothing tells this witness of the restore.
-    let (changes, handle) = (cluster.store.changes(&[]).unwrap(), a.node.server.handle());
+    // Takes the wake-up that an add may have left.
+    let handle = a.node.server.handle();
     handle.context().changed.notify_one();
     handle.context().changed.notified().await;
-    cluster.keys.restore(backup);
-    (a.node.membership).spawn(std::sync::Arc::clone(&a.node.witness).keep(handle, changes));
 
-    let refused = Err(Status::UNKNOWN_LEDGER_STATE);
-    assert_eq!(a.check_id(on_other_bookies).await, refused);
-    assert_eq!(a.check_id(ledger).await, Ok(()));
+    cluster.keys.restore(backup);
+    let (fence, refused) = (Some(MasterKey::new(b"")), Err(Status::READ_ONLY));
+    assert_eq!(a.last_entry(on_other_bookies, None).await, refused);
+    assert_eq!(a.last_entry(ledger, fence).await, refused);
+    assert_eq!(a.last_entry(ledger, None).await, Ok(()));
+
+    // No watch tells this witness of the restore.
+    let changes = cluster.store.changes(&[]).unwrap();
+    (a.node.membership).spawn(std::sync::Arc::clone(&a.node.witness).keep(handle, changes));
     let before_its_next_check = Duration::from_secs(20);
     let suspension = wait_until(async || cluster.has(SUSPENDED));
     let noticed = tokio::time::timeout(before_its_next_check, suspension).await;
-    assert!(noticed.is_ok(), "the refusal has not woken the witness");
+    assert!(noticed.is_ok(), "the refusals have not woken the witness");
+    assert_eq!(a.last_entry(on_other_bookies, None).await, refused);
+    assert_eq!(a.last_entry(ledger, fence).await, Ok(()));
 
     cluster.accept_restore().await;
-    assert_eq!(a.check_id(1 << 32).await, Err(Status::NO_LEDGER));
+    assert_eq!(a.last_entry(1 << 32, None).await, Err(Status::NO_LEDGER));
     a.node.stop().await;
 }
 
