@@ -51,7 +51,9 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
             if let Some(bookmark) = &bookmark {
                 command.start_message_id = Some(message_id(bookmark.next_entry()));
             }
-            let repeats = start..next;
+            // The broker may begin with the entry before the start, whose old value must not replace a later one.
+            let before_start = start.map(|(ledger, entry)| (ledger, entry.saturating_sub(1)));
+            let repeats = before_start..next;
             let mut receiver = Receiver::attach(
                 &client,
                 (log.site, &log.name()),
