@@ -4,7 +4,7 @@ mod incomplete;
 mod replay;
 
 use crate::chunk::{Chunk, Sender};
-use crate::forgotten::Forgotten;
+use crate::forgotten::{Forgotten, Wanted};
 use crate::format;
 use crate::message::{ChunkedMessage, State};
 use crate::messages::{Key, Messages};
@@ -97,7 +97,7 @@ impl ChunkIndex {
     }
 
     /// Whether this chunk was joined to later ones without a look at the entries between. The later
-    /// ones may be resent copies, which [`Self::look_around`] replaces with their originals.
+    /// ones may be resent copies, which [`Self::scan`] replaces with their originals.
     #[must_use]
     pub fn may_precede_copies(&self, position: Position) -> bool {
         self.messages.was_prepended(position)
@@ -213,11 +213,23 @@ impl ChunkIndex {
         !self.forgotten.contains(position, ranges)
     }
 
-    /// Starts to read what [`Self::knows`] needs, unless it is busy with another position.
-    pub fn look_around(&mut self, position: Position, ranges: &EntryRanges) {
+    /// What it must read before a cumulative ack takes the entries after `after` up to `up_to`, which
+    /// dispatch has not read.
+    #[must_use]
+    pub fn wanted_for_ack(
+        &self,
+        after: Position,
+        up_to: Position,
+        ranges: &EntryRanges,
+    ) -> Option<Wanted> {
+        let around = (!self.knows(up_to, ranges)).then_some(Wanted::Around(up_to));
+        self.forgotten.part_of(after, up_to, ranges).or(around)
+    }
+
+    /// Starts to read what is wanted, unless it is busy with another scan.
+    pub fn scan(&mut self, wanted: Wanted, ranges: &EntryRanges) {
         if !self.forgotten.is_scanning() {
-            let reach = self.forgotten.reach(&self.messages, ranges);
-            self.forgotten.start_scan(position, reach, ranges);
+            self.forgotten.start_scan(wanted, &self.messages, ranges);
         }
     }
 
@@ -258,7 +270,7 @@ impl ChunkIndex {
         self.checkpoint.is_replaying()
     }
 
-    /// Whether it is replaying, or looking around a position.
+    /// Whether it is replaying, or scanning.
     #[must_use]
     pub fn is_reading(&self) -> bool {
         self.is_replaying() || self.forgotten.is_scanning()
@@ -440,7 +452,7 @@ impl ChunkIndex {
             .schedule(host.time().instant.after(host.timeout() / SAVE_DIVISOR));
     }
 
-    /// Adds a chunk that dispatch has read and that the index lacks.
+    /// Adds a chunk that dispatch or a scan has read, if the index lacks it.
     pub fn on_read(&mut self, position: Position, chunk: &Chunk, host: &impl Host) {
         if self.messages.at(position).is_some() {
             return;
@@ -554,7 +566,7 @@ impl ChunkIndex {
     ///
     /// # Errors
     ///
-    /// A read of the replay failed, and will be repeated. Or [`Self::look_around`] has given up.
+    /// A read of the replay failed, and will be repeated. Or [`Self::scan`] has given up.
     pub fn on_entries(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,
@@ -565,7 +577,11 @@ impl ChunkIndex {
         if self.is_replaying() {
             return self.on_replayed(result, damaged, ranges, host);
         }
-        for (name, message) in self.forgotten.on_read(result, damaged, ranges, host)? {
+        let found = self.forgotten.on_read(result, damaged, ranges, host)?;
+        for (position, chunk) in &found.chunks {
+            self.on_read(*position, chunk, host);
+        }
+        for (name, message) in found.messages {
             let is_abandoned = |chunk: &Position| {
                 self.messages
                     .at(*chunk)

@@ -6,7 +6,7 @@
 //!
 //! The index may lack old messages: those from before it existed, and those beyond its limit.
 //! Dispatch adds them when it reads them, and a cursor that moves among them has the index read the
-//! entries around its target first.
+//! entries around its target first. A cumulative ack also has it read those that the ack would take.
 //!
 //! The topic's tests cover this crate, except for [`InheritedChunks`].
 
@@ -20,6 +20,7 @@ mod messages;
 mod waits;
 
 pub use chunk::{Chunk, Sender, stamp_of};
+pub use forgotten::Wanted;
 pub use index::{ChunkIndex, Host, Verdict};
 pub use inherited::InheritedChunks;
 pub use message::{ChunkedMessage, State};

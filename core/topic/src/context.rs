@@ -14,9 +14,9 @@ use crate::subscription::analysis::Analysis;
 use crate::subscription::recount::Recount;
 use crate::subscription::subscribe_limits::SubscribeRateLimiter;
 use crate::{TopicEffect, TopicSettings};
-use hulse_chunks::ChunkIndex;
+use hulse_chunks::{ChunkIndex, Wanted};
 use hulse_collections::SmallMap;
-use hulse_cursor::EntryRanges;
+use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::dead_letter::DeadLetterReport;
 use hulse_events::{
     AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry, ToSession,
@@ -103,8 +103,8 @@ pub(crate) struct SharedState {
     pub delivered_until: u64,
     /// Dispatch has stopped at this chunk until the topic's index has it.
     pub unknown_chunk: Option<Box<StoredEntry>>,
-    /// A cursor moves here once the index knows the messages around.
-    pub unknown_target: Option<Box<Position>>,
+    /// A cursor moves once the index has read this.
+    pub wanted_chunks: Option<Box<Wanted>>,
     /// The effects have a warning of mixed keys, of whose producer dispatch knows only the name.
     pub has_undescribed_producer: bool,
 }
@@ -300,9 +300,25 @@ impl Context<'_> {
     ) -> bool {
         let is_unknown = index.is_some_and(|it| !it.knows(target, ranges));
         if is_unknown {
-            self.shared.unknown_target = Some(Box::new(target));
+            self.shared.wanted_chunks = Some(Box::new(Wanted::Around(target)));
         }
         is_unknown
+    }
+
+    /// Like [`Self::must_look_around`], for a cumulative ack of entries that dispatch has not read.
+    pub fn must_scan_for_ack(
+        &mut self,
+        cursor: &Cursor,
+        target: Position,
+        index: Option<&ChunkIndex>,
+        ranges: &EntryRanges,
+    ) -> bool {
+        let after = cursor.mark_delete();
+        let Some(wanted) = index.and_then(|it| it.wanted_for_ack(after, target, ranges)) else {
+            return false;
+        };
+        self.shared.wanted_chunks = Some(Box::new(wanted));
+        true
     }
 }
 

@@ -69,8 +69,8 @@ impl LoadedTopic {
             if self.subscriptions.is_terminated() {
                 index.on_terminated(ctx);
             }
-            if let Some(target) = ctx.shared.unknown_target.take() {
-                index.look_around(*target, ranges);
+            if let Some(wanted) = ctx.shared.wanted_chunks.take() {
+                index.scan(*wanted, ranges);
             }
             let was_due = index.next_timeout().is_some_and(|at| at <= ctx.now.instant);
             index.drive(
@@ -135,9 +135,7 @@ impl LoadedTopic {
                     } => is_unknown(*target),
                     AdminOp::Transaction(_) => {
                         let mut all = self.subscriptions.iter();
-                        all.any(|it| {
-                            unread_cumulative_ack(it.dispatcher()).is_some_and(&mut is_unknown)
-                        })
+                        all.any(|it| self.held_ack_awaits_scan(it.dispatcher(), ctx))
                     }
                     _ => false,
                 },
@@ -150,13 +148,17 @@ impl LoadedTopic {
         let Some(index) = self.ledgers.chunks() else {
             return false;
         };
-        let mut is_unknown =
-            |target| ctx.must_look_around(target, Some(index), self.ledgers.entry_ranges());
         let all = self.subscriptions.iter();
-        all.filter(|it| it.dispatcher().has_acks_of(id)).any(|it| {
-            index.is_replaying()
-                || unread_cumulative_ack(it.dispatcher()).is_some_and(&mut is_unknown)
-        })
+        all.filter(|it| it.dispatcher().has_acks_of(id))
+            .any(|it| index.is_replaying() || self.held_ack_awaits_scan(it.dispatcher(), ctx))
+    }
+
+    fn held_ack_awaits_scan(&self, dispatcher: &Dispatcher, ctx: &mut Context<'_>) -> bool {
+        let Some(held_to) = unread_cumulative_ack(dispatcher) else {
+            return false;
+        };
+        let (index, ranges) = (self.ledgers.chunks(), self.ledgers.entry_ranges());
+        ctx.must_scan_for_ack(dispatcher.cursor(), held_to, index, ranges)
     }
 
     pub(super) fn on_chunks_read(

@@ -170,7 +170,7 @@ impl LoadedTopic {
     ) {
         self.subscriptions.stop_replicators(ctx);
         ctx.withdraw(Warning::new(Code::EndlessBatch));
-        (ctx.shared.unknown_chunk, ctx.shared.unknown_target) = (None, None);
+        (ctx.shared.unknown_chunk, ctx.shared.wanted_chunks) = (None, None);
         self.subscriptions.fail_requests(reason, ctx);
         if let Some(lookup) = &mut self.last_message_lookup {
             lookup.fail_all(reason, ctx);

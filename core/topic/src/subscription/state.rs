@@ -145,7 +145,7 @@ impl Subscription {
                 && *at > self.cursor().mark_delete()
         };
         if let Some(target) = first.filter(|at| result.is_ok() && is_unread(at))
-            && ctx.must_look_around(target, view.chunks, view.entry_ranges)
+            && ctx.must_scan_for_ack(self.cursor(), target, view.chunks, view.entry_ranges)
         {
             if let Some(earlier) = self.waiting_ack.replace(Box::new((sender, ids.to_vec()))) {
                 let text = "A later cumulative ack has replaced this one";

@@ -914,6 +914,25 @@ fn a_cumulative_ack_of_an_unread_entry_leaves_forgotten_messages_whole() {
 }
 
 #[test]
+fn a_cumulative_ack_of_an_unread_entry_leaves_an_incomplete_message_that_the_index_lacks() {
+    // The ack's target is among the entries that the index lacks, or after them.
+    for (target, later_entries) in [(at(40), 3), (Position::new(2, 2), 0)] {
+        let mut fixture = with_backlog(Fixture::new(), "A0");
+        fixture.publish_many(40);
+        reload(&mut fixture, "unload");
+        fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+        fixture.publish_many(0);
+        publish(&mut fixture, "B0 B1");
+        fixture.publish_many(1);
+        reload(&mut fixture, "unload");
+
+        fixture.consumer(1, 1, Exclusive);
+        fixture.ack_with(1, 1, None, Cumulative, target, None);
+        assert_eq!(fixture.backlog(), 1 + later_entries, "{target}");
+    }
+}
+
+#[test]
 fn a_seek_fails_if_it_cannot_read_the_messages_that_it_might_cut() {
     let mut fixture = with_forgotten("unload");
     fixture.consumer(1, 1, Exclusive);
