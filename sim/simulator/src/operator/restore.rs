@@ -119,10 +119,16 @@ impl Backup {
             self.begin().await;
         }
         drop(bookies);
+        let previewed_at = world.now();
         let preview = self.accept(true).await.unwrap_or_default();
         let report = (eventually(STEP_SECONDS, async || self.accept(false).await).await)
             .unwrap_or_else(|error| outcome::fail("cannot accept a restore", error.to_string()));
-        if !is_live && preview["failedBookies"] == json!([]) && !report.is_null() {
+        // The dry run also keeps unconfirmed entries, which a replaced disk may have had alone.
+        let has_same_disks = !site
+            .disturbances
+            .overlaps(&[Switch::DiskReplacement], previewed_at..world.now());
+        let is_comparable = !is_live && has_same_disks && preview["failedBookies"] == json!([]);
+        if is_comparable && !report.is_null() {
             check_report(&preview, &report);
         }
         if !report.is_null() {
