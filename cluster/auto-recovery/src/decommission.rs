@@ -195,11 +195,11 @@ async fn check(store: &Store, settings: &Settings, id: &str) -> Result<State, Er
     let probes = probe(store, settings, remaining.iter().copied())?
         .join_all()
         .await;
-    let others = probes.iter().filter(|it| it.is_none()).count();
+    let others = probes.iter().filter(|it| it.problem.is_none()).count();
     let silent = String::from_iter(
         probes
             .iter()
-            .flatten()
+            .filter_map(|it| it.problem.as_ref())
             .map(|it| format!("; {}", it.message)),
     );
     let ledgers = ledger::naming(store, id).await?;

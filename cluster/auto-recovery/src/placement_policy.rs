@@ -128,6 +128,23 @@ impl PlacementPolicy {
         None
     }
 
+    /// Whether a new ledger takes entries if only `answering` of the `writable` bookies can be reached. The
+    /// others can still give it racks, in the positions that the ack quorum can do without.
+    pub(crate) fn can_write_to(&self, answering: &[&Bookie], writable: &[&Bookie]) -> bool {
+        let needed = self.working_bookies_min();
+        if answering.len() < needed {
+            return false;
+        }
+        let members_max = answering.len() + (self.quorum.write - self.quorum.ack) as usize;
+        let mut members = answering.to_vec();
+        for bookie in writable.iter().filter(|it| it.rack.is_some()) {
+            if members.len() < members_max && members.iter().all(|it| it.rack != bookie.rack) {
+                members.push(bookie);
+            }
+        }
+        self.has_racks_among(&members, needed)
+    }
+
     /// Whether `count` of these bookies can be arranged so that each write quorum has the enforced racks.
     fn has_racks_among(&self, bookies: &[&Bookie], count: usize) -> bool {
         if self.enforced_racks == 0 {

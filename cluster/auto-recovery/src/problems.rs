@@ -93,35 +93,46 @@ pub async fn blocking(
 }
 
 /// The problem that too few writable bookies answer this process, although enough are registered. Ends
-/// with the first `needed` answers.
+/// as soon as enough have answered.
 pub async fn of_connections(
     store: &Store,
     settings: &Settings,
     bookies: &Bookies,
-    needed: usize,
+    policy: &PlacementPolicy,
 ) -> Result<Option<Problem>, Error> {
     let writable = bookies.iter().filter(|(_, it)| it.state == State::Writable);
-    // Every broker asks for each scrape of its metrics, so a sample comes first.
     let (mut writable, random) = (Vec::from_iter(writable), RandomState::new());
+    let candidates = Vec::from_iter(writable.iter().map(|(_, bookie)| *bookie));
+    let needed = policy.working_bookies_min();
+    // Every broker asks for each scrape of its metrics, so a sample comes first.
     if writable.len() > needed {
         writable.sort_by_cached_key(|(id, _)| random.hash_one(id));
-        let sample = probe(store, settings, writable[..needed].iter().copied())?;
-        let answers = tokio::time::timeout(SAMPLE_TIMEOUT, sample.join_all()).await;
-        if answers.is_ok_and(|all| all == vec![None; needed]) {
-            return Ok(None);
+        let sample = &writable[..needed];
+        let probes = probe(store, settings, sample.iter().copied())?;
+        if let Ok(answers) = tokio::time::timeout(SAMPLE_TIMEOUT, probes.join_all()).await {
+            let answering = answers.iter().filter(|it| it.problem.is_none());
+            let answering = Vec::from_iter(answering.filter_map(|it| bookies.get(&it.id)));
+            if policy.can_write_to(&answering, &candidates) {
+                return Ok(None);
+            }
         }
     }
-    let (mut probes, mut found, mut failures) =
-        (probe(store, settings, writable.into_iter())?, 0, Vec::new());
-    while found < needed {
+    let mut probes = probe(store, settings, writable.into_iter())?;
+    let (mut answering, mut failures) = (Vec::new(), Vec::new());
+    while !policy.can_write_to(&answering, &candidates) {
         match probes.join_next().await {
-            Some(Ok(None)) => found += 1,
-            Some(Ok(Some(failure))) => failures.push(failure.message),
+            Some(Ok(Answer { id, problem: None })) => answering.extend(bookies.get(&id)),
+            Some(Ok(Answer { problem, .. })) => failures.extend(problem.map(|it| it.message)),
             Some(Err(error)) => failures.push(error.to_string()),
             None => {
                 failures.sort();
+                let racks = match policy.enforced_racks {
+                    count @ 2.. => format!(" with {count} racks in every write quorum"),
+                    _ => String::new(),
+                };
                 let message = format!(
-                    "not enough bookies: a write needs {needed} writable ones, and {found} answer; {}",
+                    "not enough bookies: a write needs {needed} writable ones{racks}, and {} answer; {}",
+                    answering.len(),
                     failures.join("; ")
                 );
                 return Ok(Some(problem("notEnoughBookies", true, message)));
@@ -131,12 +142,19 @@ pub async fn of_connections(
     Ok(None)
 }
 
+/// What a bookie has said to a [`probe`].
+pub(crate) struct Answer {
+    id: String,
+    /// `None` if it has given the identity of its registration.
+    pub(crate) problem: Option<Problem>,
+}
+
 /// Asks the registered bookies for their identities.
 pub(crate) fn probe<'a>(
     store: &Store,
     settings: &Settings,
     bookies: impl Iterator<Item = (&'a str, &'a Bookie)>,
-) -> Result<JoinSet<Option<Problem>>, Error> {
+) -> Result<JoinSet<Answer>, Error> {
     let mut probes = JoinSet::new();
     for (id, bookie) in bookies {
         let Some(address) = bookie.address.clone() else {
@@ -150,7 +168,7 @@ pub(crate) fn probe<'a>(
             let (kind, text) = match answer
                 .unwrap_or_else(|_| Err(format!("no answer within {IDENTITY_TIMEOUT:?}")))
             {
-                Ok((_, identity)) if identity == expected => return None,
+                Ok((_, identity)) if identity == expected => return Answer { id, problem: None },
                 Ok((_, other)) => (
                     "bookieAddressConflict",
                     format!(
@@ -163,11 +181,9 @@ pub(crate) fn probe<'a>(
                     format!("cannot be reached there from here: {reason}"),
                 ),
             };
-            Some(problem(
-                kind,
-                false,
-                format!("bookie {id} has registered {address}, but {text}"),
-            ))
+            let message = format!("bookie {id} has registered {address}, but {text}");
+            let problem = Some(problem(kind, false, message));
+            Answer { id, problem }
         });
     }
     Ok(probes)
@@ -221,12 +237,8 @@ pub async fn others(
             add("bookieAddressConflict", message);
         }
     }
-    for Problem { kind, message, .. } in probe(store, settings, bookies.iter())?
-        .join_all()
-        .await
-        .into_iter()
-        .flatten()
-    {
+    let answers = probe(store, settings, bookies.iter())?.join_all().await;
+    for Problem { kind, message, .. } in answers.into_iter().filter_map(|it| it.problem) {
         add(kind, message);
     }
     let count = marks::list(store).await?.len();

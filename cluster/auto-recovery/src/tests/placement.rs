@@ -4,8 +4,8 @@ use crate::Store;
 use hulse_model::ledger::Quorum;
 
 use super::fixture::{Cluster, wait_until};
-use crate::bookies::Bookie;
-use crate::{AutoRecovery, PlacementPolicy, decommission};
+use crate::bookies::{Bookie, Bookies};
+use crate::{AutoRecovery, PlacementPolicy, decommission, problems};
 
 fn set_racks(cluster: &Cluster, racks: &[&str]) {
     let info = |(index, rack)| (format!("b{index}"), serde_json::json!({ "rack": rack }));
@@ -14,7 +14,7 @@ fn set_racks(cluster: &Cluster, racks: &[&str]) {
     cluster.keys.set("/bookies", Some(value.into()));
 }
 
-fn policy([ensemble, write, ack]: [u32; 3], enforced_racks: usize) -> PlacementPolicy {
+pub(super) fn policy([ensemble, write, ack]: [u32; 3], enforced_racks: usize) -> PlacementPolicy {
     PlacementPolicy {
         quorum: Quorum {
             ensemble,
@@ -63,6 +63,23 @@ async fn a_bookie_that_new_ledgers_need_stays_although_no_ledger_shows_it() {
         let refused = decommission::run(&cluster.store, &cluster.settings, "b2", &mut |_| {}).await;
         let error = refused.unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_health_check_fails_if_an_enforced_rack_does_not_answer_and_a_write_needs_it() {
+    let cluster = Cluster::start(3).await;
+    set_racks(&cluster, &["east", "east", "west"]);
+    cluster.register_at(2, 2, Some("another process"));
+    let (store, settings) = (&cluster.store, &cluster.settings);
+    let bookies = Bookies::read(store).await.unwrap();
+    for (policy, is_healthy) in [
+        (policy([2, 2, 2], 0), true),
+        (policy([2, 2, 2], 2), false),
+        (policy([3, 3, 2], 2), true),
+    ] {
+        let problem = problems::of_connections(store, settings, &bookies, &policy).await;
+        assert_eq!(problem.unwrap().is_none(), is_healthy, "{policy:?}");
     }
 }
 

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use hulse_model::paths::ledgers::ledger_path;
 
 use super::fixture::{Cluster, wait_until};
+use super::placement::policy;
 use crate::bookies::Bookies;
 use crate::worker::Worker;
 use crate::{Election, KnownBookies, ledger, problems};
@@ -43,10 +44,11 @@ async fn only_the_bookies_that_have_changed_are_read_again() {
 
 #[tokio::test]
 async fn a_health_check_asks_only_as_many_bookies_as_a_write_needs_unless_one_fails() {
-    let cluster = Cluster::start(12).await;
+    let (cluster, policy) = (Cluster::start(12).await, policy([2, 2, 2], 0));
     let is_healthy = async || {
         let bookies = Bookies::read(&cluster.store).await.unwrap();
-        let problem = problems::of_connections(&cluster.store, &cluster.settings, &bookies, 2);
+        let problem =
+            problems::of_connections(&cluster.store, &cluster.settings, &bookies, &policy);
         problem.await.unwrap().is_none()
     };
     // On a busy machine, a sample can time out.

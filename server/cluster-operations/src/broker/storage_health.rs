@@ -37,9 +37,10 @@ impl Health {
             false => self.bookies.get().await?,
         };
         let mut found = problems::blocking([store, pulsar], &bookies, &[self.policy]).await?;
-        let needed = self.policy.working_bookies_min();
         if found.is_empty() {
-            found.extend(problems::of_connections(store, &self.settings, &bookies, needed).await?);
+            found.extend(
+                problems::of_connections(store, &self.settings, &bookies, &self.policy).await?,
+            );
         }
         if is_thorough {
             found.extend(problems::others(store, &self.settings, &bookies).await?);
