@@ -122,7 +122,8 @@ impl Survey {
         });
     }
 
-    /// Offers a ledger for keeping, unless it is empty or has lost entries.
+    /// Offers a ledger for keeping, unless it is empty or lacks entries before its end. One that was open is
+    /// closed where its entries end, so it is offered although later ones may be lost.
     async fn add_salvage(
         &mut self,
         search: &mut Search<'_>,
@@ -131,7 +132,9 @@ impl Survey {
         is_current: bool,
     ) {
         let found = search.last_entry(&ledger).await;
-        let has_lost_entries = self.ends.contains_key(&ledger.id);
+        let found_end = self.ends.get(&ledger.id).map(|end| end.entries);
+        let has_lost_entries =
+            found_end.is_some() && found_end != ledger.closed_end().map(|end| end.entries);
         if !has_lost_entries && let Some((end, body)) = found {
             let mut first_body = None;
             if label.contains(", cursor ") {

@@ -434,6 +434,27 @@ async fn an_open_ledger_is_followed_to_bookies_that_the_backup_does_not_name() {
 }
 
 #[tokio::test]
+async fn a_ledger_that_no_key_of_the_backup_lists_is_kept_although_its_end_is_in_doubt() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    let ledger = cluster.fill(&[("a", &a)], 0).await;
+    let backup = cluster.keys.back_up();
+    cluster.name(ledger, &["b"], false);
+    b.add(ledger, 0).await.unwrap();
+    cluster.keys.restore(backup);
+    a.kill(&cluster.keys).await;
+
+    let (store, settings) = (&cluster.store, &cluster.recovery);
+    restore::suspend(store, "test", None).await.unwrap();
+    let survey = restore::survey(store, settings, false, |_, _, _| true, |_| Ok(true));
+    let survey = survey.await.unwrap();
+    assert_eq!(survey.lost[0].loss, Loss::EndUnknown);
+    assert_eq!(survey.salvage[&ledger].end.entries, 1);
+    b.node.stop().await;
+}
+
+#[tokio::test]
 async fn an_accepted_restore_keeps_what_only_one_bookie_has() {
     // The other was restored together with the store, and so denies the entries.
     let mut cluster = Cluster::new();
