@@ -48,12 +48,15 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
                 world.table_views.borrow_mut().insert(log, Vec::new());
             }
             let mut command = subscribe(name, start, is_table);
+            // The broker may begin with the entry before the start.
+            let mut first = start.map(|(ledger, entry)| (ledger, entry.saturating_sub(1)));
             if let Some(bookmark) = &bookmark {
                 command.start_message_id = Some(message_id(bookmark.next_entry()));
+                // That entry is before the start if the reader has got only chunks of a message that it cuts.
+                first = first.min(Some(bookmark.next_entry()));
             }
-            // The broker may begin with the entry before the start, whose old value must not replace a later one.
-            let before_start = start.map(|(ledger, entry)| (ledger, entry.saturating_sub(1)));
-            let repeats = before_start..next;
+            // A table must drop all repeats or none, or an old value replaces a later one.
+            let repeats = first..next;
             let mut receiver = Receiver::attach(
                 &client,
                 (log.site, &log.name()),

@@ -22,7 +22,7 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
     drop(held);
     sleep(Duration::from_millis(500) + dice::millis(2000)).await;
 
-    let _held = broker.hold().await;
+    let held = broker.hold().await;
     end(broker).await;
     // An upload that is under way would otherwise land in the restored bucket.
     world.let_requests_arrive().await;
@@ -42,6 +42,8 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
     let change = world.model(|model| model.begin_change(scope, effect));
     world.model(|model| model.see_restore_losses(change, losses));
     world.end_change(change, Answer::Done, false).await;
+    drop(held);
+    super::policies::remove_restored_rates(world, site.number).await;
     Some(())
 }
 
