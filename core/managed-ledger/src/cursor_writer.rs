@@ -425,6 +425,9 @@ impl CursorWriter {
     }
 
     fn delete_replaced(&mut self, ctx: &mut Context) {
+        if self.keeps_replaced_ledgers() {
+            return;
+        }
         for ledger in std::mem::take(&mut self.stale_ledgers) {
             ctx.delete_in_background(ledger, 0);
         }

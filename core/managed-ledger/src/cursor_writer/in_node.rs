@@ -10,6 +10,7 @@ use crate::record::{Kind, State};
 use crate::store::StoreError;
 use bytes::Bytes;
 use hulse_events::LogError;
+use hulse_events::cursor_role::CursorRole;
 use hulse_events::log::OpId;
 use hulse_model::ledger::LedgerError;
 
@@ -34,6 +35,14 @@ impl CursorWriter {
                 deltas: Vec::new(),
             },
         };
+    }
+
+    /// Whether the ledgers that the cursor has left must stay until it has a new one. A restore of the metadata
+    /// store takes the node back. Other cursors then only repeat messages, but this one would forget commits.
+    pub(super) fn keeps_replaced_ledgers(&self) -> bool {
+        self.settings.is_clustered
+            && self.stored_ledger.is_none()
+            && CursorRole::of(&self.name) == CursorRole::Transactions
     }
 
     /// Handles records that no new ledger took.

@@ -20,10 +20,15 @@ const APPEND: LogRequest = LogRequest::Append {
 struct Log {
     fixture: Fixture,
     owner: OwnerId,
+    cursor: &'static str,
 }
 
 impl Log {
     fn new(seed: u64) -> Log {
+        Log::with_cursor(seed, "sub")
+    }
+
+    fn with_cursor(seed: u64, cursor: &'static str) -> Log {
         let settings = Settings {
             is_clustered: true,
             node_cursor_bytes_max: 8,
@@ -32,10 +37,14 @@ impl Log {
         let mut fixture = Fixture::new(seed, settings);
         let owner = fixture.open();
         fixture.settle();
-        let mut log = Log { fixture, owner };
+        let mut log = Log {
+            fixture,
+            owner,
+            cursor,
+        };
         log.request([LogRequest::CreateCursor {
             op_id: 1,
-            name: "sub".to_owned(),
+            name: cursor.to_owned(),
             snapshot: "0".into(),
         }]);
         assert_eq!(log.save(Delta("1".into())), Ok(()));
@@ -58,7 +67,7 @@ impl Log {
     }
 
     fn save(&mut self, record: CursorRecord) -> Result<(), LogError> {
-        let (op_id, name) = (1, "sub".to_owned());
+        let (op_id, name) = (1, self.cursor.to_owned());
         match &self.request([LogRequest::SaveCursor {
             op_id,
             name,
@@ -163,6 +172,23 @@ fn the_next_owner_deletes_the_ledger_that_a_cursor_has_left() {
         assert_eq!(log.crash_and_open(), "two");
         assert!(log.fixture.storage.ledgers.is_empty());
     }
+}
+
+/// A restore of the metadata store finds the commits from before the outage only there.
+#[test]
+fn the_record_of_transactions_keeps_its_ledger_until_it_has_another() {
+    let mut log = Log::with_cursor(1, hulse_events::transactions::CURSOR_NAME);
+    let ledgers = |log: &Log| Vec::from_iter(log.fixture.storage.ledgers.keys().copied());
+    let before = ledgers(&log);
+    log.set_full(true);
+    assert_eq!(log.save(Reset("two".into())), Ok(()));
+    assert_eq!(log.crash_and_open(), "two");
+    assert_eq!(log.save(Reset("three".into())), Ok(()));
+    assert_eq!(ledgers(&log), before);
+
+    log.set_full(false);
+    assert_eq!(log.save(Delta("4".into())), Ok(()));
+    assert_eq!(ledgers(&log), [log.fixture.storage.next_ledger]);
 }
 
 /// Each record is a number: a snapshot is the state, and a delta replaces it.
