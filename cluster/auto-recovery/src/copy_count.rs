@@ -1,7 +1,7 @@
 //! Finds the copies that a bookie has missed while an ack quorum went on without it.
 //!
 //! Hulse's bookies say how many entries they have of each ledger, so this reads only the entries that one has
-//! beyond the end of a ledger, or of its own part in it.
+//! beyond the end of a ledger, or outside its own part in it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -87,9 +87,9 @@ async fn find(
             let up_to_own = ledger.entry_counts(|bookie| last_entry(bookie).unwrap_or(-1));
             for (bookie, count) in counts.into_iter().filter(|(bookie, _)| has_counted(bookie)) {
                 let mut held = inventory.entries(ledger.id, bookie);
-                // So can the entries that were never confirmed, or that were under way when it was replaced.
+                // They can also hide a gap, as can those that were never confirmed.
                 let own_last = last_entry(bookie).unwrap_or(-1);
-                let mut extra = ledger.entries_after_leaving(bookie, own_last);
+                let mut extra = ledger.entries_without(bookie, own_last);
                 extra.push(ledger.entries_after_end(own_last));
                 for entries in extra {
                     if (count..count + SURPLUS_MAX).contains(&held) {

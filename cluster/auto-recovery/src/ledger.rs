@@ -425,12 +425,11 @@ impl Ledger {
         }
     }
 
-    /// The ids up to `last` of the fragments that have gone on without a bookie, after one that had it.
-    pub(crate) fn entries_after_leaving(&self, bookie: &str, last: i64) -> Vec<Range<i64>> {
+    /// The ids up to `last` of the fragments that do not name a bookie.
+    pub(crate) fn entries_without(&self, bookie: &str, last: i64) -> Vec<Range<i64>> {
         let is_member = |fragment: &usize| self.ensemble(*fragment).iter().any(|it| it == bookie);
-        let since_joining = self.fragments().skip_while(|fragment| !is_member(fragment));
         let mut ranges = Vec::new();
-        for fragment in since_joining.filter(|fragment| !is_member(fragment)) {
+        for fragment in self.fragments().filter(|fragment| !is_member(fragment)) {
             let end = self.last_entry(fragment).unwrap_or(last).min(last);
             ranges.push(self.first_entry(fragment)..end + 1);
         }

@@ -161,6 +161,18 @@ impl Cluster {
         }
         (self.keys).set(&ledger_path(ledger), Some(metadata::encode(&stored)));
     }
+
+    /// Ends a ledger with these entries on another bookie.
+    fn close_with_second_fragment(&self, ledger: i64, bookie: &str, entries: std::ops::Range<i64>) {
+        let path = ledger_path(ledger);
+        let mut stored = metadata::decode(&self.keys.get(&path).unwrap()).unwrap();
+        stored.segment.push(metadata::Segment {
+            ensemble_member: vec![bookie.to_owned()],
+            first_entry_id: entries.start,
+        });
+        let closed = metadata::closed(stored, entries.end - 1, entries.end.unsigned_abs());
+        self.keys.set(&path, Some(metadata::encode(&closed)));
+    }
 }
 
 impl Bookie {
@@ -556,18 +568,31 @@ async fn entries_from_after_its_replacement_do_not_hide_those_that_a_bookie_has_
         for entry in 3..5 {
             b.copy(ledger, entry).await.unwrap();
         }
-        let path = ledger_path(ledger);
-        let (value, _) = cluster.store.get(&path).await.unwrap().unwrap();
-        let mut stored = metadata::decode(&value).unwrap();
-        stored.segment.push(metadata::Segment {
-            ensemble_member: vec!["b".to_owned()],
-            first_entry_id: 3,
-        });
-        let closed = metadata::closed(stored, 4, 5);
-        cluster.keys.set(&path, Some(metadata::encode(&closed)));
+        cluster.close_with_second_fragment(ledger, "b", 3..5);
     }
     let short = copy_count::find_quickly(&cluster.store, &cluster.recovery).await;
     assert_eq!(short.unwrap(), [(2, vec!["a".to_owned()])].into());
+    a.node.stop().await;
+    b.node.stop().await;
+}
+
+#[tokio::test]
+async fn entries_of_a_fragment_that_has_moved_away_do_not_hide_a_gap_in_a_later_one() {
+    let cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    for (ledger, of_b) in [(1, [0, 2, 3, 4]), (2, [0, 1, 2, 4])] {
+        cluster.name(ledger, &["a"], false);
+        for entry in 0..2 {
+            a.copy(ledger, entry).await.unwrap();
+        }
+        for entry in of_b {
+            b.copy(ledger, entry).await.unwrap();
+        }
+        cluster.close_with_second_fragment(ledger, "b", 2..5);
+    }
+    let short = copy_count::find_quickly(&cluster.store, &cluster.recovery).await;
+    assert_eq!(short.unwrap(), [(2, vec!["b".to_owned()])].into());
     a.node.stop().await;
     b.node.stop().await;
 }
