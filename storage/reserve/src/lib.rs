@@ -14,6 +14,7 @@ pub use disk::ReservedDisk;
 
 use hulse_io::{Disk, OpenMode};
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Reserved disk space.
@@ -22,6 +23,7 @@ pub struct Reserve {
     path: String,
     sizes: ReserveSizes,
     reserved: Mutex<u64>,
+    was_exhausted: AtomicBool,
 }
 
 /// Sizes of the reserve, in bytes.
@@ -59,6 +61,7 @@ impl Reserve {
             path: path.to_owned(),
             sizes,
             reserved: Mutex::new(reserved),
+            was_exhausted: AtomicBool::new(false),
         }))
     }
 
@@ -72,6 +75,11 @@ impl Reserve {
     #[must_use]
     pub fn reserved(&self) -> u64 {
         *self.lock()
+    }
+
+    /// Whether all of it has been too little for a write since the last call.
+    pub fn take_exhaustion(&self) -> bool {
+        self.was_exhausted.swap(false, Ordering::Relaxed)
     }
 
     /// Resizes the reserve towards its target, given `free` bytes on the disk. Leaves one chunk
@@ -105,6 +113,9 @@ impl Reserve {
         };
         let available = reserved.saturating_sub(left);
         if available == 0 || available < wanted {
+            if access == ReserveAccess::Full {
+                self.was_exhausted.store(true, Ordering::Relaxed);
+            }
             return false;
         }
         let rest = *reserved - wanted.max(self.sizes.chunk).min(available);

@@ -42,6 +42,10 @@ pub const RESERVE_FILE: &str = "reserve";
 /// Periodic checks are needed because other processes also use the disk.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// For this many checks after the reserve was too little for a write, the disk counts as full. Preallocated
+/// segments can make it look otherwise, but the metadata cannot grow into them.
+const CHECKS_AFTER_EXHAUSTION: u64 = 10;
+
 /// The reserve covers one segment for cursor records, one for compaction output, and half a segment
 /// for metadata only.
 pub fn reserve_sizes(segment_bytes: u64) -> ReserveSizes {
@@ -61,6 +65,8 @@ pub struct DiskMonitor {
     inboxes: Vec<Arc<ShardInbox>>,
     counters: Arc<Counters>,
     is_full: Mutex<bool>,
+    /// See [`CHECKS_AFTER_EXHAUSTION`].
+    exhausted_checks_left: AtomicU64,
     /// The most bytes available since topics were last asked to reclaim space.
     peak_available: AtomicU64,
     is_low: Arc<AtomicBool>,
@@ -86,6 +92,7 @@ impl DiskMonitor {
             inboxes,
             counters,
             is_full: Mutex::default(),
+            exhausted_checks_left: AtomicU64::new(0),
             peak_available: AtomicU64::new(u64::MAX),
             is_low: Arc::default(),
             publishable: watch::Sender::new(u64::MAX),
@@ -105,6 +112,12 @@ impl DiskMonitor {
     /// Checks free space and refills the reserve as far as possible. May block on the disk.
     pub fn check_and_refill(&self) {
         let mut was_full = self.lock();
+        let checks_left = if self.reserve.take_exhaustion() {
+            CHECKS_AFTER_EXHAUSTION
+        } else {
+            (self.exhausted_checks_left.load(Ordering::Relaxed)).saturating_sub(1)
+        };
+        (self.exhausted_checks_left).store(checks_left, Ordering::Relaxed);
         if let Some(free) = self.evaluate(&mut was_full) {
             self.reserve.refill(free);
         }
@@ -136,10 +149,11 @@ impl DiskMonitor {
         let publishable = available.saturating_sub(headroom);
         self.request_reclaim(publishable);
         self.publishable.send_replace(publishable);
-        let is_full = match *was_full {
+        let lacks_headroom = match *was_full {
             false => available < headroom,
             true => available < headroom + self.segment_bytes,
         };
+        let is_full = lacks_headroom || self.exhausted_checks_left.load(Ordering::Relaxed) > 0;
         if is_full == *was_full {
             return Some(free);
         }
@@ -147,6 +161,10 @@ impl DiskMonitor {
         (self.counters.is_disk_full).store(is_full.into(), Ordering::Relaxed);
         let (available, headroom) = (available >> 20, headroom >> 20);
         match is_full {
+            true if !lacks_headroom => tracing::error!(
+                "the disk is full: even its reserve was too small for the metadata. Publishing is blocked. \
+                 Consume or delete messages, lower their retention, or enlarge the disk"
+            ),
             true => tracing::error!(
                 "the disk is nearly full: {available} MB are available, and reading, acknowledging and deleting \
                  need {headroom} MB. Publishing is blocked. Consume or delete messages, lower their retention, \

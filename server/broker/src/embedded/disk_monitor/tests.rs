@@ -1,8 +1,8 @@
-use super::{DiskMonitor, reserve_sizes};
+use super::{CHECKS_AFTER_EXHAUSTION, DiskMonitor, reserve_sizes};
 use crate::threads::shard_inbox::ShardInbox;
 use hulse_disk_log::{DiskLog, LogSettings, SparePool};
-use hulse_io::{Disk, Preallocation};
-use hulse_reserve::Reserve;
+use hulse_io::{Disk, OpenMode, Preallocation};
+use hulse_reserve::{Reserve, ReserveAccess};
 use hulse_shard::ShardInput;
 use hulse_sim_io::SimDisk;
 use std::sync::Arc;
@@ -45,6 +45,25 @@ fn preallocated_segments_count_as_available() {
     assert!(!is_full_with(6000));
     assert!(!is_full_with(5000));
     assert!(is_full_with(4999));
+}
+
+#[test]
+fn the_disk_is_full_for_a_while_after_the_metadata_could_not_grow() {
+    let disk = SimDisk::new();
+    disk.limit_bytes(Some(7000));
+    let monitor = monitor(&disk);
+    let is_full = || {
+        monitor.check_and_refill();
+        *monitor.is_full.lock().unwrap()
+    };
+    assert!(!is_full());
+    let metadata = monitor.reserve.disk(ReserveAccess::Full);
+    let file = metadata.open("metadata", OpenMode::CreateNew).unwrap();
+    assert!(file.set_len(7001).is_err());
+    for _ in 0..CHECKS_AFTER_EXHAUSTION {
+        assert!(is_full());
+    }
+    assert!(!is_full());
 }
 
 #[test]
