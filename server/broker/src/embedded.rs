@@ -30,7 +30,7 @@ use disk_monitor::DiskMonitor;
 use hulse_bookie::Bookie;
 use hulse_disk_log::LogSettings;
 use hulse_disk_log::manifest::Manifest;
-use hulse_io::{Disk, Rng};
+use hulse_io::{Disk, OpenMode, Rng};
 use hulse_journal::{Journal, JournalSettings};
 use hulse_metadata_store::EmbeddedStore;
 use hulse_os_io::disk::directory_size;
@@ -131,9 +131,11 @@ impl DataDirectory {
             stale_metadata::check(&critical_disk, &stamp, &mut store, now, highest_ledger)?;
         stale_metadata::skip_ledger_ids(&mut store, now, earlier_starts)?;
 
+        let metadata_file = disk.open(startup_checks::METADATA_FILE, OpenMode::Read);
         let disk_monitor = Arc::new(DiskMonitor::new(
             disk,
             reserve,
+            metadata_file.map_err(StartError::Directory)?,
             bookie.spares(),
             settings.segment_bytes,
             inboxes.to_vec(),

@@ -14,7 +14,7 @@ pub use disk::ReservedDisk;
 
 use hulse_io::{Disk, OpenMode};
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Reserved disk space.
@@ -22,6 +22,8 @@ pub struct Reserve {
     disk: Arc<dyn Disk>,
     path: String,
     sizes: ReserveSizes,
+    /// See [`Reserve::enlarge_by`].
+    extra: AtomicU64,
     reserved: Mutex<u64>,
     was_exhausted: AtomicBool,
 }
@@ -60,6 +62,7 @@ impl Reserve {
             disk,
             path: path.to_owned(),
             sizes,
+            extra: AtomicU64::new(0),
             reserved: Mutex::new(reserved),
             was_exhausted: AtomicBool::new(false),
         }))
@@ -77,6 +80,11 @@ impl Reserve {
         *self.lock()
     }
 
+    /// Makes the critical part, and so the total, this much larger than at the start.
+    pub fn enlarge_by(&self, bytes: u64) {
+        self.extra.store(bytes, Ordering::Relaxed);
+    }
+
     /// Whether all of it has been too little for a write since the last call.
     pub fn take_exhaustion(&self) -> bool {
         self.was_exhausted.swap(false, Ordering::Relaxed)
@@ -86,14 +94,15 @@ impl Reserve {
     /// free for the next writer.
     pub fn refill(&self, free: u64) {
         let mut reserved = self.lock();
-        let missing = self.sizes.total.saturating_sub(*reserved);
+        let total = self.sizes.total + self.extra.load(Ordering::Relaxed);
+        let missing = total.saturating_sub(*reserved);
         let available = free.saturating_sub(self.sizes.chunk);
         let more = missing.min(available);
-        let is_too_large = *reserved > self.sizes.total;
+        let is_too_large = *reserved > total;
         if !is_too_large && (more == 0 || more < missing.min(self.sizes.chunk)) {
             return;
         }
-        let wanted = reserved.min(self.sizes.total) + more;
+        let wanted = reserved.min(total) + more;
         if let Err(error) = self.resize(*reserved, wanted) {
             // Another writer took the space first. Undo any partial allocation.
             tracing::debug!(%error, "cannot refill the disk reserve yet");
@@ -109,7 +118,9 @@ impl Reserve {
         let mut reserved = self.lock();
         let left = match access {
             ReserveAccess::Full => 0,
-            ReserveAccess::ExceptCritical => self.sizes.critical,
+            ReserveAccess::ExceptCritical => {
+                self.sizes.critical + self.extra.load(Ordering::Relaxed)
+            }
         };
         let available = reserved.saturating_sub(left);
         if available == 0 || available < wanted {

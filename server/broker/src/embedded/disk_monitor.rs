@@ -7,11 +7,14 @@
 //! acknowledgements: two segments can fill between checks while the next files are preallocated,
 //! and about 64 MB may be queued. Other processes can fill the disk faster than it is checked, so
 //! nearly half of the headroom is held in a file (`storage/reserve`).
+//!
+//! The metadata's file grows by doubling, and no topic can be trimmed while that fails. So the headroom
+//! and the reserve grow with a file that is larger than its part of the reserve.
 
 use crate::counters::Counters;
 use crate::threads::shard_inbox::ShardInbox;
 use hulse_disk_log::SparePool;
-use hulse_io::Disk;
+use hulse_io::{Disk, DiskFile};
 use hulse_reserve::{Reserve, ReserveSizes};
 use hulse_shard::ShardInput;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -60,6 +63,7 @@ pub fn reserve_sizes(segment_bytes: u64) -> ReserveSizes {
 pub struct DiskMonitor {
     disk: Arc<dyn Disk>,
     reserve: Arc<Reserve>,
+    metadata: Arc<dyn DiskFile>,
     spares: SparePool,
     segment_bytes: u64,
     inboxes: Vec<Arc<ShardInbox>>,
@@ -79,6 +83,7 @@ impl DiskMonitor {
     pub fn new(
         disk: Arc<dyn Disk>,
         reserve: Arc<Reserve>,
+        metadata: Arc<dyn DiskFile>,
         spares: SparePool,
         segment_bytes: u64,
         inboxes: Vec<Arc<ShardInbox>>,
@@ -87,6 +92,7 @@ impl DiskMonitor {
         DiskMonitor {
             disk,
             reserve,
+            metadata,
             spares,
             segment_bytes,
             inboxes,
@@ -145,7 +151,10 @@ impl DiskMonitor {
         // Preallocated segments count as available. On a small disk they are a significant part.
         let spares = self.spares.allocated() as u64 * self.segment_bytes;
         let available = free + self.reserve.reserved() + spares;
-        let headroom = HEADROOM_SEGMENTS * self.segment_bytes;
+        let metadata_bytes = self.metadata.len().unwrap_or(0);
+        let growth = metadata_bytes.saturating_sub(reserve_sizes(self.segment_bytes).critical);
+        self.reserve.enlarge_by(growth);
+        let headroom = HEADROOM_SEGMENTS * self.segment_bytes + growth;
         let publishable = available.saturating_sub(headroom);
         self.request_reclaim(publishable);
         self.publishable.send_replace(publishable);

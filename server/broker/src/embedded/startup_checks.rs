@@ -17,7 +17,9 @@ use hulse_os_io::OsDisk;
 use std::path::Path;
 
 /// Any of these identifies a data directory, even after an interrupted first start.
-const BROKER_FILES: [&str; 4] = ["LOCK", "log", "metadata.redb", "metadata.redb.new"];
+const BROKER_FILES: [&str; 4] = ["LOCK", "log", METADATA_FILE, "metadata.redb.new"];
+
+pub const METADATA_FILE: &str = "metadata.redb";
 
 /// Created by the file system.
 const IGNORED_FILES: [&str; 1] = ["lost+found"];

@@ -16,7 +16,17 @@ fn monitor(disk: &SimDisk) -> DiskMonitor {
 fn monitor_with_inboxes(disk: &SimDisk, inboxes: Vec<Arc<ShardInbox>>) -> DiskMonitor {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let reserve = Reserve::open(Arc::clone(&disk), "reserve", reserve_sizes(SEGMENT)).unwrap();
-    DiskMonitor::new(disk, reserve, spares(), SEGMENT, inboxes, Arc::default())
+    let metadata = reserve.disk(ReserveAccess::Full);
+    let metadata = metadata.open("metadata", OpenMode::CreateNew).unwrap();
+    DiskMonitor::new(
+        disk,
+        reserve,
+        metadata,
+        spares(),
+        SEGMENT,
+        inboxes,
+        Arc::default(),
+    )
 }
 
 /// Uses a separate disk so that the segments take no space on the monitored one.
@@ -48,6 +58,20 @@ fn preallocated_segments_count_as_available() {
 }
 
 #[test]
+fn large_metadata_can_double_on_a_disk_that_others_have_filled() {
+    let disk = SimDisk::new();
+    disk.limit_bytes(Some(20_000));
+    let monitor = monitor(&disk);
+    monitor.metadata.set_len(4000).unwrap();
+    monitor.check_and_refill();
+    disk.limit_bytes(Some(disk.used_bytes()));
+    let log = monitor.reserve.disk(ReserveAccess::ExceptCritical);
+    log.preallocate("segments", 2 * SEGMENT, Preallocation::Fallocate)
+        .unwrap();
+    monitor.metadata.set_len(8000).unwrap();
+}
+
+#[test]
 fn the_disk_is_full_for_a_while_after_the_metadata_could_not_grow() {
     let disk = SimDisk::new();
     disk.limit_bytes(Some(7000));
@@ -57,9 +81,7 @@ fn the_disk_is_full_for_a_while_after_the_metadata_could_not_grow() {
         *monitor.is_full.lock().unwrap()
     };
     assert!(!is_full());
-    let metadata = monitor.reserve.disk(ReserveAccess::Full);
-    let file = metadata.open("metadata", OpenMode::CreateNew).unwrap();
-    assert!(file.set_len(7001).is_err());
+    assert!(monitor.metadata.set_len(7001).is_err());
     for _ in 0..CHECKS_AFTER_EXHAUSTION {
         assert!(is_full());
     }
