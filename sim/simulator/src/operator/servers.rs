@@ -179,9 +179,13 @@ pub(super) async fn install_empty_disk(site: &'static Site, bookie: &'static Mac
     tokio::task::spawn_local(async move {
         sleep(Duration::from_secs(3)).await;
         while !bookie.is_ready() && !bookie.is_retired() {
-            let _ = site
-                .command(async |store, _| rebuild::allow(store, &bookie.name).await)
-                .await;
+            // Without one, the bookie has only been restarted, and would not see a second permission.
+            let always = Duration::ZERO..Duration::MAX;
+            if site.disturbances.overlaps(&[Switch::Restore], always) {
+                let _ = site
+                    .command(async |store, _| rebuild::allow(store, &bookie.name).await)
+                    .await;
+            }
             sleep(Duration::from_secs(3)).await;
         }
     });
