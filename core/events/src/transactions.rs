@@ -211,6 +211,9 @@ pub struct TxnAck {
     /// Whether an individual ack stands for a cumulative one, so that no later message may overtake it.
     #[serde(default)]
     pub is_in_order: bool,
+    /// Whether, while this cumulative ack waited, its consumer has reported a message that it covers as damaged.
+    #[serde(skip)]
+    pub is_overtaken: bool,
     /// The messages. A cumulative ack has exactly one id.
     pub ids: Vec<(AckId, BatchSize)>,
 }

@@ -12,7 +12,7 @@
 
 // The steps, each of which involves several parts.
 mod acks;
-mod checksums;
+pub(crate) mod checksums;
 mod chunk_acks;
 mod chunks;
 mod cumulative;

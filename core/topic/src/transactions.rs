@@ -2,14 +2,15 @@
 
 use crate::TopicEffect;
 use crate::context::{Caller, ClientKey, Context};
+use crate::dispatch::checksums::overtaken_ack;
 use crate::subscription::consumers::reject_ack;
 use crate::subscription::transactions::CursorBarrier;
 use hulse_events::log::OpId;
 use hulse_events::transactions::{
     Outcome, TxnAck, TxnCall, TxnId, TxnReply, TxnRequest, TxnResult,
 };
-use hulse_events::{AckKind, AdminResult, BrokerError, TopicCommand};
-use hulse_model::{ConsumerId, Instant, RequestId, SessionId, TopicName};
+use hulse_events::{AckKind, AdminResult, BrokerError, ErrorCode, SessionEvent, TopicCommand};
+use hulse_model::{ConsumerId, Instant, Position, RequestId, SessionId, TopicName};
 use hulse_transactions::{Host, Requester, Resolver, TransactionSettings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -98,6 +99,49 @@ impl Participation {
             Some((consumer_id, request_id)) => reject_ack(session, consumer_id, request_id, ctx),
         }
         None
+    }
+
+    /// Refuses the consumer's waiting cumulative acks that cover an entry which it has now reported as damaged.
+    /// One in a transaction is refused in its turn, because that gives its messages back.
+    pub fn refuse_overtaken(
+        &mut self,
+        reporter: ClientKey,
+        damaged: Position,
+        ctx: &mut Context<'_>,
+    ) {
+        let mark = |session: SessionId, ack: &mut TxnAck| {
+            ack.is_overtaken |= (session, ack.consumer_id) == reporter
+                && ack.kind == AckKind::Cumulative
+                && ack.ids.iter().any(|(id, _)| damaged <= id.position);
+        };
+        for (session, ack) in self.waiting.values_mut().flat_map(|it| &mut it.acks) {
+            mark(*session, ack);
+        }
+        self.behind.retain_mut(|(session, command)| match command {
+            TopicCommand::TransactionalAck(ack) => {
+                mark(*session, ack);
+                true
+            }
+            TopicCommand::Ack {
+                consumer_id,
+                request_id,
+                ids,
+                ..
+            } if (*session, *consumer_id) == reporter
+                && ids.iter().any(|id| damaged <= id.position) =>
+            {
+                if let Some(request_id) = *request_id {
+                    let event = SessionEvent::AckDone {
+                        request_id,
+                        consumer_id: *consumer_id,
+                        error: Some(overtaken_ack(ErrorCode::NotAllowedError)),
+                    };
+                    ctx.send_event(*session, event);
+                }
+                false
+            }
+            _ => true,
+        });
     }
 
     pub fn take_behind(&mut self) -> Vec<(SessionId, TopicCommand)> {
@@ -204,7 +248,7 @@ pub(crate) fn refuse_ack(
     error: BrokerError,
     ctx: &mut Context<'_>,
 ) {
-    let event = hulse_events::SessionEvent::AckDone {
+    let event = SessionEvent::AckDone {
         request_id: ack.request_id,
         consumer_id: ack.consumer_id,
         error: Some(error),

@@ -75,6 +75,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
             transaction,
             kind,
             is_in_order: (command.properties.iter()).any(|it| it.key() == IN_ORDER_ACK_PROPERTY),
+            is_overtaken: false,
             ids: ids.zip(command.message_id.iter().map(batch_size)).collect(),
         })),
     };

@@ -2,17 +2,30 @@
 //!
 //! Expectation: libraries acknowledge such an entry, with `ChecksumMismatch`, and never show it to the
 //! application. If the stored copy is intact, it was damaged on the way, and is sent again.
+//!
+//! The consumer's cumulative acks leave such an entry. That is wrong for an ack that was sent before the
+//! report, when the application had processed an earlier copy. So an ack that still waits is refused,
+//! and one that a transaction holds takes the entry with its commit. The report itself never waits, since
+//! a message would be lost with it.
 
 use super::ack_plan::Part;
 use super::consumer::Identity;
+use super::rollbacks::stored;
 use super::{Dispatcher, TopicView};
-use crate::context::{ClientKey, Context};
-use hulse_events::StoredEntry;
+use crate::context::{ClientKey, Context, broker_error};
+use hulse_cursor::pending_acks::PendingAcks;
+use hulse_events::{BrokerError, ErrorCode, StoredEntry};
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 
 /// After this many damaged deliveries, a message waits for a redelivery request or another consumer.
 pub(super) const ATTEMPTS_MAX: u32 = 4;
+
+/// The refusal of a cumulative ack that a report of damage has overtaken.
+pub(crate) fn overtaken_ack(code: ErrorCode) -> BrokerError {
+    let text = "While this cumulative ack waited, its consumer reported a wrong checksum for a message that it covers";
+    broker_error(code, text)
+}
 
 impl Dispatcher {
     /// Handles an ACK with `ChecksumMismatch`.
@@ -42,6 +55,17 @@ impl Dispatcher {
         if is_incomplete {
             // All its chunks come again with the last one.
             return;
+        }
+        let held = self
+            .cursor()
+            .pending_acks()
+            .and_then(PendingAcks::cumulative);
+        if let Some((transaction, held_to)) = held
+            && attempts == 1
+            && position < held_to
+            && stored::holder(self.cursor()) == Some(consumer)
+        {
+            self.damaged.on_named(position, consumer, transaction);
         }
         if attempts < ATTEMPTS_MAX {
             // The rollback counts the dropped copy as on its way, and would have nothing to send.

@@ -5,6 +5,7 @@
 //! leaves that out, and one in a transaction is refused.
 
 use super::ack_plan::{AckTarget, Part};
+use super::checksums::overtaken_ack;
 use super::consumer::{Consumer, Identity};
 use super::places::{Place, Places, entry};
 use super::rollback::Named;
@@ -218,6 +219,9 @@ impl Dispatcher {
     ) -> Result<(), BrokerError> {
         let conflict = |text| Err(broker_error(ErrorCode::TransactionConflict, text));
         let name = self.name.clone();
+        if ack.is_overtaken {
+            return Err(overtaken_ack(ErrorCode::TransactionConflict));
+        }
         // The active consumer may have the same messages, and its ack would not name them.
         if self
             .mode

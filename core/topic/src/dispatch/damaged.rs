@@ -44,7 +44,7 @@ struct Damage {
     attempts: u32,
     /// Expectation: without an earlier chunk, Java acknowledges the last one unseen if that is old.
     distrusts_next_ack: bool,
-    /// A cumulative ack of this open transaction has named it, so the application has got an intact copy.
+    /// A cumulative ack of this open transaction shows that the application has got an intact copy.
     named_in: Option<TxnId>,
     /// It was added beyond [`MESSAGES_MAX`], so the next such message takes its place.
     is_beyond_limit: bool,
@@ -158,7 +158,7 @@ impl Damaged {
         true
     }
 
-    /// A transaction holds a cumulative ack that names this whole entry.
+    /// A transaction holds a cumulative ack that names this whole entry, or covered it before it was dropped.
     pub fn on_named(&mut self, position: Position, consumer: Identity, transaction: TxnId) {
         if let Some(damage) = self.messages.get_mut(&Key { position, consumer }) {
             damage.named_in = Some(transaction);

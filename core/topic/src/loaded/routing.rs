@@ -73,12 +73,7 @@ impl LoadedTopic {
             TopicCommand::ChecksumMismatch {
                 consumer_id,
                 positions,
-            } => self.subscriptions.handle_checksum_mismatch(
-                &self.ledgers,
-                (session, consumer_id),
-                &positions,
-                ctx,
-            ),
+            } => self.handle_checksum_mismatch((session, consumer_id), &positions, ctx),
             TopicCommand::CloseConsumer {
                 request_id,
                 consumer_id,

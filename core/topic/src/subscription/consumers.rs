@@ -148,6 +148,7 @@ impl Subscriptions {
         };
         self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
             for position in positions {
+                subscription.refuse_overtaken_ack(client_key, *position, ctx);
                 subscription
                     .dispatcher
                     .on_checksum_mismatch(client_key, *position, view, ctx);

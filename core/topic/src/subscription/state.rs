@@ -8,6 +8,7 @@ use super::seek::Seek;
 use super::unsubscribe::SubscriptionDeletion;
 use crate::Lag;
 use crate::context::{ClientKey, Context, broker_error};
+use crate::dispatch::checksums::overtaken_ack;
 use crate::dispatch::consumer::Consumer;
 use crate::dispatch::{Dispatcher, TopicView};
 use crate::stats::snapshot::SubscriptionStats;
@@ -160,6 +161,23 @@ impl Subscription {
         self.persistence.acked_just_now |= result.is_ok();
         result = result.and_then(|()| self.dispatcher.ack(sender.0, kind, ids, view, ctx.now));
         self.answer_ack(sender, result, ctx);
+    }
+
+    /// Refuses the waiting cumulative ack if it covers an entry that its consumer has now reported as damaged.
+    pub(super) fn refuse_overtaken_ack(
+        &mut self,
+        reporter: ClientKey,
+        damaged: Position,
+        ctx: &mut Context<'_>,
+    ) {
+        let overtaken = self.waiting_ack.take_if(|waiting| {
+            let ((sender, _), ids) = &**waiting;
+            *sender == reporter && ids.iter().any(|id| damaged <= id.position)
+        });
+        if let Some(waiting) = overtaken {
+            let (sender, _) = *waiting;
+            self.answer_ack(sender, Err(overtaken_ack(ErrorCode::NotAllowedError)), ctx);
+        }
     }
 
     fn answer_ack(

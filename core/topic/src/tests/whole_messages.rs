@@ -914,6 +914,32 @@ fn a_cumulative_ack_of_an_unread_entry_leaves_forgotten_messages_whole() {
 }
 
 #[test]
+fn a_report_of_damage_refuses_the_cumulative_ack_that_waits_for_the_index() {
+    for (damaged, is_refused) in [(at(5), true), (at(44), false)] {
+        let mut fixture = with_forgotten("crash");
+        fixture.consumer(1, 1, Exclusive);
+        fixture.take_events();
+        fixture.auto_complete_log = false;
+        fixture.ack_with(1, 1, Some(9), Cumulative, at(43), None);
+        let report = hulse_events::TopicCommand::ChecksumMismatch {
+            consumer_id: 1,
+            positions: vec![damaged],
+        };
+        fixture.send(1, report);
+        fixture.auto_complete_log = true;
+        fixture.complete_all();
+        let errors = fixture
+            .take_events()
+            .into_iter()
+            .filter_map(|(_, event)| match event {
+                hulse_events::SessionEvent::AckDone { error, .. } => Some(error.is_some()),
+                _ => None,
+            });
+        assert_eq!(Vec::from_iter(errors), [is_refused], "{damaged}");
+    }
+}
+
+#[test]
 fn a_cumulative_ack_of_an_unread_entry_leaves_an_incomplete_message_that_the_index_lacks() {
     // The ack's target is among the entries that the index lacks, or after them.
     for (target, later_entries) in [(at(40), 3), (Position::new(2, 2), 0)] {

@@ -202,6 +202,22 @@ impl LoadedTopic {
         }
     }
 
+    /// Handles an ACK with `ChecksumMismatch`, which does not wait behind the consumer's other acks.
+    pub(in crate::loaded) fn handle_checksum_mismatch(
+        &mut self,
+        reporter: ClientKey,
+        positions: &[Position],
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(participation) = &mut self.participation
+            && let Some(first) = positions.iter().min()
+        {
+            participation.refuse_overtaken(reporter, *first, ctx);
+        }
+        self.subscriptions
+            .handle_checksum_mismatch(&self.ledgers, reporter, positions, ctx);
+    }
+
     /// Goes on with the clients that waited for a verdict on this transaction.
     pub(super) fn release_waiting(&mut self, id: TxnId, ctx: &mut Context<'_>) {
         let waiting = self.participation().take_waiting(id);

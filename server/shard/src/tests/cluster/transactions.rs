@@ -278,6 +278,7 @@ impl Cluster {
             transaction: using(id),
             kind,
             is_in_order: false,
+            is_overtaken: false,
             ids: ids.collect(),
         };
         let events = self.send(A, TopicCommand::TransactionalAck(Box::new(ack)));

@@ -445,6 +445,7 @@ fn the_ack_of_an_ended_transaction_returns_its_messages_at_once() {
         transaction: using(id),
         kind: Individual,
         is_in_order: false,
+        is_overtaken: false,
         ids: vec![(
             AckId {
                 position: sent[1],
@@ -551,6 +552,7 @@ fn why_names_the_ack_in_order_at_which_delivery_has_stopped() {
         transaction: using(id),
         kind: Individual,
         is_in_order: true,
+        is_overtaken: false,
         ids: vec![(
             AckId {
                 position,

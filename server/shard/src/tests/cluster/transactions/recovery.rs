@@ -136,6 +136,7 @@ fn a_commit_after_a_load_waits_for_the_index_of_chunked_messages() {
         transaction: using(id),
         kind: AckKind::Cumulative,
         is_in_order: false,
+        is_overtaken: false,
         ids: vec![(
             AckId {
                 position: plain,

@@ -85,6 +85,73 @@ fn an_aborted_part_of_a_batch_comes_again_if_it_was_damaged() {
     assert_eq!(positions(&events), [batch]);
 }
 
+#[test]
+fn a_commit_takes_a_message_whose_second_copy_was_damaged_after_the_ack() {
+    for commit in [true, false] {
+        let mut cluster = cluster();
+        let (sent, id) = (cluster.publish_many(A, 2), cluster.open());
+        cluster.connect(Exclusive);
+        assert_eq!(positions(&cluster.nack_all()), sent);
+        assert_eq!(cluster.hold_to(2, id, sent[1]), None);
+        cluster.send(A, checksum_mismatch(sent[0]));
+        cluster.end(id, commit);
+        cluster.send(A, ack_up_to(sent[1]));
+        assert_eq!(cluster.backlog_of("sub") == 0, commit);
+    }
+}
+
+#[test]
+fn a_commit_leaves_a_message_that_was_damaged_before_the_ack_and_after_it() {
+    let mut cluster = cluster();
+    let (sent, id) = (cluster.publish_many(A, 2), cluster.open());
+    cluster.connect(Exclusive);
+    cluster.send(A, checksum_mismatch(sent[0]));
+    assert_eq!(cluster.hold_to(2, id, sent[1]), None);
+    cluster.send(A, checksum_mismatch(sent[0]));
+    cluster.end(id, true);
+    assert_eq!(cluster.backlog_of("sub"), 1);
+}
+
+/// Such an ack would leave the message, which would then come again after the receipt.
+#[test]
+fn a_report_of_damage_refuses_the_waiting_cumulative_acks_that_cover_its_message() {
+    let refused = Some(ErrorCode::NotAllowedError);
+    for (damaged, expected) in [
+        (0, [(9, refused), (7, CONFLICT)]),
+        (2, [(9, refused), (7, None)]),
+        (4, [(7, None), (9, None)]),
+    ] {
+        // The topic has to ask the coordinator on the other broker.
+        let mut cluster = cluster_with(B, |_| {});
+        let (sent, id) = (cluster.publish_many(A, 5), cluster.open());
+        cluster.connect(Exclusive);
+        let named = AckId {
+            position: sent[1],
+            remaining: None,
+        };
+        let ack = TxnAck {
+            request_id: 7,
+            consumer_id: 2,
+            transaction: using(id),
+            kind: Cumulative,
+            is_in_order: false,
+            is_overtaken: false,
+            ids: vec![(named, BatchSize::AtMost(0))],
+        };
+        let mut events = cluster.send(A, TopicCommand::TransactionalAck(Box::new(ack)));
+        events.extend(cluster.send(A, ack_up_to(sent[3])));
+        events.extend(cluster.send(A, checksum_mismatch(sent[damaged])));
+        events.extend(cluster.forward(A));
+        let answers = events.iter().filter_map(|event| match event {
+            SessionEvent::AckDone {
+                request_id, error, ..
+            } => Some((*request_id, error.as_ref().map(|it| it.code))),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(answers), expected, "{damaged}");
+    }
+}
+
 /// Java counts the aborted message as acknowledged, so its ack of the other names the whole entry.
 #[test]
 fn no_plain_ack_of_that_rest_takes_it() {
