@@ -22,7 +22,7 @@ pub struct Reserve {
     disk: Arc<dyn Disk>,
     path: String,
     sizes: ReserveSizes,
-    /// See [`Reserve::enlarge_by`].
+    /// See [`Reserve::set_extra`].
     extra: AtomicU64,
     reserved: Mutex<u64>,
     was_exhausted: AtomicBool,
@@ -81,7 +81,7 @@ impl Reserve {
     }
 
     /// Makes the critical part, and so the total, this much larger than at the start.
-    pub fn enlarge_by(&self, bytes: u64) {
+    pub fn set_extra(&self, bytes: u64) {
         self.extra.store(bytes, Ordering::Relaxed);
     }
 

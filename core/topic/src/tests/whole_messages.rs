@@ -921,7 +921,7 @@ fn a_report_of_damage_refuses_the_cumulative_ack_that_waits_for_the_index() {
         fixture.take_events();
         fixture.auto_complete_log = false;
         fixture.ack_with(1, 1, Some(9), Cumulative, at(43), None);
-        let report = hulse_events::TopicCommand::ChecksumMismatch {
+        let report = TopicCommand::ChecksumMismatch {
             consumer_id: 1,
             positions: vec![damaged],
         };
@@ -932,7 +932,7 @@ fn a_report_of_damage_refuses_the_cumulative_ack_that_waits_for_the_index() {
             .take_events()
             .into_iter()
             .filter_map(|(_, event)| match event {
-                hulse_events::SessionEvent::AckDone { error, .. } => Some(error.is_some()),
+                SessionEvent::AckDone { error, .. } => Some(error.is_some()),
                 _ => None,
             });
         assert_eq!(Vec::from_iter(errors), [is_refused], "{damaged}");

@@ -153,7 +153,7 @@ impl DiskMonitor {
         let available = free + self.reserve.reserved() + spares;
         let metadata_bytes = self.metadata.len().unwrap_or(0);
         let growth = metadata_bytes.saturating_sub(reserve_sizes(self.segment_bytes).critical);
-        self.reserve.enlarge_by(growth);
+        self.reserve.set_extra(growth);
         let headroom = HEADROOM_SEGMENTS * self.segment_bytes + growth;
         let publishable = available.saturating_sub(headroom);
         self.request_reclaim(publishable);

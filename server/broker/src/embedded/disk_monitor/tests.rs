@@ -72,6 +72,20 @@ fn large_metadata_can_double_on_a_disk_that_others_have_filled() {
 }
 
 #[test]
+fn producers_are_blocked_while_large_metadata_can_still_double() {
+    // The file, six segments, and what doubling takes beyond the half segment that is always reserved.
+    let needed = 4000 + 6 * SEGMENT + 3500;
+    for (size, is_full) in [(needed, false), (needed - 1, true)] {
+        let disk = SimDisk::new();
+        disk.limit_bytes(Some(size));
+        let monitor = monitor(&disk);
+        monitor.metadata.set_len(4000).unwrap();
+        monitor.check_and_refill();
+        assert_eq!(*monitor.is_full.lock().unwrap(), is_full, "{size}");
+    }
+}
+
+#[test]
 fn the_disk_is_full_for_a_while_after_the_metadata_could_not_grow() {
     let disk = SimDisk::new();
     disk.limit_bytes(Some(7000));
