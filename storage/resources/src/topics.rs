@@ -245,12 +245,13 @@ pub fn auto_create_partitioned(
 }
 
 /// Creates a topic's new partitions and records the target count. They stay unused until [`update_partitions`].
+/// Responds with the count that clients see until then.
 pub fn prepare_partitions(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
     limit: u32,
-) -> Result<Outcome, Halt> {
+) -> Result<Outcome<u32>, Halt> {
     if topic.partition().is_some() {
         let text = "Partitioned Topic Name should not contain '-partition-'";
         return reject(ResourceErrorKind::Precondition, text);
@@ -286,7 +287,7 @@ pub fn prepare_partitions(
     // This also recreates partitions that were deleted individually.
     let mut writes = topic_state::write(view, topic, |state| state.partitions = Some(partitions))?;
     writes.extend(logs(topic, 0..partitions));
-    change(writes)
+    Ok(change(writes)?.with_response(found.partitions))
 }
 
 /// Creates the partitions that a partitioned topic lacks.

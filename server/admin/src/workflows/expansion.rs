@@ -74,11 +74,11 @@ impl LeasedTopic {
     /// topic's state lets a retry or the recovery resume after an interruption.
     pub(crate) async fn expand(&self, partitions: u32, max: u32) -> ApiResult<()> {
         let (topic, lease) = (&self.topic, &self.lease);
-        lease
+        let old_count = lease
             .change(|view| topics::prepare_partitions(view, topic, partitions, max))
             .await?;
         if topic.domain() == Domain::Persistent {
-            self.copy_subscriptions(partitions).await?;
+            self.copy_subscriptions(old_count, partitions).await?;
         }
         lease
             .change(|view| topics::update_partitions(view, topic, partitions))
@@ -89,12 +89,14 @@ impl LeasedTopic {
     }
 
     /// Creates the first partition's durable subscriptions on every partition that lacks them,
-    /// including existing partitions, as Pulsar does.
-    async fn copy_subscriptions(&self, count: u32) -> ApiResult<()> {
+    /// including existing partitions, as Pulsar does. Only the new partitions get its pauses, since
+    /// an operator may have paused or resumed each of the others.
+    async fn copy_subscriptions(&self, old_count: u32, count: u32) -> ApiResult<()> {
         let partitions: Vec<TopicName> = self.topic.partitions(count).collect();
         let Some((first, others)) = partitions.split_first() else {
             return Ok(());
         };
+        let added = partitions.get(old_count as usize..).unwrap_or_default();
         let snapshot = self.broker.stats(first).await?;
         let detailed = snapshot.details.subscriptions;
         for (stats, details) in snapshot.stats.subscriptions.iter().zip(detailed) {
@@ -117,18 +119,24 @@ impl LeasedTopic {
                     is_replicated: details.is_replicated,
                 },
             };
-            let pause = AdminOp::Control {
-                subscription: stats.name.clone(),
-                control: Control::Pause(true),
-            };
-            for op in std::iter::once(op).chain(stats.is_paused.then_some(pause)) {
-                let execute = |partition| {
-                    self.broker
-                        .execute_leased(partition, op.clone(), self.lease.path())
+            self.execute_on(others, op).await?;
+            if stats.is_paused {
+                let pause = AdminOp::Control {
+                    subscription: stats.name.clone(),
+                    control: Control::Pause(true),
                 };
-                self.broker.try_each(others, execute).await?;
+                self.execute_on(added, pause).await?;
             }
         }
+        Ok(())
+    }
+
+    async fn execute_on(&self, partitions: &[TopicName], op: AdminOp) -> ApiResult<()> {
+        let execute = |partition| {
+            self.broker
+                .execute_leased(partition, op.clone(), self.lease.path())
+        };
+        self.broker.try_each(partitions, execute).await?;
         Ok(())
     }
 }

@@ -75,6 +75,20 @@ fn a_pause_covers_all_partitions_also_new_ones_and_survives_a_kill() {
 }
 
 #[test]
+fn adding_partitions_pauses_no_partition_that_was_running() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(&folder);
+    output(&broker, "subscriptions pause t-partition-0 s");
+    let path = "/admin/v2/persistent/public/default/t/partitions";
+    assert_eq!(call(&broker.web, "POST", path, "3").unwrap().status, 204);
+    let is_paused = |partition: u32| {
+        let list = format!("subscriptions list t-partition-{partition}");
+        output(&broker, &list).contains("(paused)")
+    };
+    assert_eq!([0, 1, 2].map(is_paused), [true, false, true]);
+}
+
+#[test]
 fn delayed_messages_are_cancelled_and_released() {
     let folder = tempfile::tempdir().unwrap();
     let broker = start(&folder);
