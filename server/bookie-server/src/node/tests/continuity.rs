@@ -276,6 +276,24 @@ async fn from_the_moment_of_a_restore_no_id_counts_as_unused_and_no_ledger_is_re
 }
 
 #[tokio::test]
+async fn a_bookie_that_cannot_read_its_generation_denies_no_id_and_lets_no_ledger_be_recovered() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let ledger = cluster.fill(&[("a", &a)], 1).await;
+    let (unused, fence) = (ledger + 1, Some(MasterKey::new(b"")));
+
+    cluster.keys.fail(Some("/ledgers"));
+    let answers = tokio::join!(a.last_entry(unused, None), a.last_entry(ledger, fence));
+    assert_eq!(answers, (Err(Status::READ_ONLY), Err(Status::READ_ONLY)));
+    assert_eq!(a.last_entry(ledger, None).await, Ok(()));
+
+    cluster.keys.fail(None);
+    assert_eq!(a.last_entry(unused, None).await, Err(Status::NO_LEDGER));
+    assert_eq!(a.last_entry(ledger, fence).await, Ok(()));
+    a.node.stop().await;
+}
+
+#[tokio::test]
 async fn a_restore_reports_ledgers_deleted_since_and_lets_a_newer_bookie_join() {
     let mut cluster = Cluster::new();
     let a = cluster.start("a", "a").await.unwrap();

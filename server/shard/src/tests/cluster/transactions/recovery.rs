@@ -164,6 +164,36 @@ fn a_commit_after_a_load_waits_for_the_index_of_chunked_messages() {
 }
 
 #[test]
+fn a_commit_leaves_an_incomplete_message_that_the_index_lacks() {
+    let mut cluster = cluster();
+    let send_chunk = |cluster: &mut Cluster, name: &str, index| {
+        let chunk = message(0, |it| {
+            (it.uuid, it.chunk_id, it.num_chunks_from_msg) =
+                (Some(name.to_owned()), Some(index), Some(2))
+        });
+        receipts(&cluster.send(A, chunk))[0]
+    };
+    send_chunk(&mut cluster, "incomplete", 0);
+    let (plain, id) = (cluster.publish_many(A, 40), cluster.open());
+    cluster.connect(Exclusive);
+    let last = [(plain[39], None)];
+    let refusal = cluster.ack_with(id, AckKind::Cumulative, &last, BatchSize::AtMost(0));
+    assert_eq!(refusal, None);
+
+    // The next chunk starts a new index, as it does after an upgrade.
+    cluster.admin_op(A, AdminOp::Unload);
+    let index = format!("{LOG_NODE}/{}", hulse_events::cursor_role::CHUNKS_CURSOR);
+    assert!(cluster.metadata.delete(&index, Expect::Anything).unwrap());
+    cluster.producer(A);
+    send_chunk(&mut cluster, "later", 0);
+    send_chunk(&mut cluster, "later", 1);
+    cluster.admin_op(A, AdminOp::Unload);
+
+    cluster.end(id, true);
+    assert_eq!(cluster.backlog_of("sub"), 3);
+}
+
+#[test]
 fn a_damaged_replayed_entry_closes_the_topic_unless_it_may_be_skipped() {
     for skip in [false, true] {
         let mut cluster = cluster_with(A, |settings| settings.skip_unreadable_entries = skip);
