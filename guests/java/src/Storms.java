@@ -117,17 +117,26 @@ final class Storms {
         }
     }
 
+    /** Returns once the producer is connected. On a busy machine, its JVM can take longer to start than a receive waits. */
     private static Process sender(Guest.Place place, String topic, int count) throws Exception {
-        return new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1", "-cp",
+        Process process = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1", "-cp",
                 System.getProperty("java.class.path"), "Storms", place.url, topic, String.valueOf(count))
-                .redirectOutput(ProcessBuilder.Redirect.DISCARD).redirectError(ProcessBuilder.Redirect.DISCARD).start();
+                .redirectError(ProcessBuilder.Redirect.DISCARD).start();
+        Guest.equal(process.inputReader().readLine(), "connected", "what the producer's process said");
+        return process;
     }
 
     /** A producer in a process of its own: it sends so many after the last one that the broker has of it, and an end. */
     public static void main(String[] arguments) throws Exception {
+        // The client's threads would keep the process alive.
+        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+            System.out.println(error);
+            System.exit(1);
+        });
         PulsarClient client = PulsarClient.builder().serviceUrl(arguments[0]).build();
         Producer<byte[]> producer = client.newProducer().topic(arguments[1]).producerName("crashes")
                 .blockIfQueueFull(true).create();
+        System.out.println("connected");
         long next = producer.getLastSequenceId() + 1;
         for (int left = Integer.parseInt(arguments[2]); left >= 0; left--, next++) {
             producer.newMessage().sequenceId(next).value(Guest.bytes(left == 0 ? "end" : String.valueOf(next)))
