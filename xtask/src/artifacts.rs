@@ -222,7 +222,7 @@ impl TestProgram {
                 "{} has no test {test}; correct xtask/src/repetitions.rs",
                 self.name()
             );
-            println!("Left to --all: {} {test}", self.name());
+            println!("Left to `cargo xtask test rust`: {} {test}", self.name());
             command.args(["--skip", test]);
         }
         Ok(command)

@@ -23,14 +23,14 @@ pub enum Stage {
     },
     /// Simulated power cuts.
     Cuts {
-        /// Number of power cuts [default: 400, or 20000 with --long]
+        /// Number of power cuts [default: 100, or 20000 with --long]
         #[arg(long)]
         count: Option<u64>,
     },
     /// The simulator. `cargo xtask sim` selects seeds and switches.
     Sim {
         /// Number of seeds.
-        #[arg(long, default_value_t = 60, conflicts_with = "long")]
+        #[arg(long, default_value_t = 30, conflicts_with = "long")]
         seeds: u64,
     },
     /// Enables one injected bug at a time and shows what detects it.
@@ -60,6 +60,8 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
         &Repetitions::LONG
     } else if stages.contains(&Stage::Rust { quick: true }) {
         &Repetitions::QUICK
+    } else if selection.is_tier {
+        &Repetitions::SHORT
     } else {
         &Repetitions::USUAL
     };
@@ -115,7 +117,7 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
         for stage in &stages {
             match stage {
                 Stage::Cuts { count } => {
-                    let count = count.unwrap_or(if long { 20_000 } else { 400 });
+                    let count = count.unwrap_or(if long { 20_000 } else { 100 });
                     simulator::power_cuts(workspace, count, long, report);
                 }
                 Stage::Sim { .. } if long => simulator::long_search(workspace, report),

@@ -16,6 +16,9 @@ use xtask::workspace::Workspace;
 
 const NAME: &str = "machines: the manual's three machines survive the loss of each";
 
+/// The third machine is lost when it is replaced. The stage `cluster` freezes processes.
+const SHORT_LOSSES: [(&str, Loss); 2] = [("a", Loss::Killed), ("b", Loss::CutOff)];
+
 /// Options of `cargo xtask test machines`.
 ///
 /// `--long` begins with an upgrade from the last release, loses each machine in each way, and uses the
@@ -62,14 +65,11 @@ fn follow_page(workspace: &Workspace, is_long: bool) -> Result<()> {
     if is_long {
         trial.upgrade(&hulse)?;
     }
-    for (index, loss) in LOSSES.into_iter().enumerate() {
-        let hosts = if is_long {
-            &FIRST_HOSTS
-        } else {
-            &FIRST_HOSTS[index..=index]
-        };
-        for host in hosts {
-            (trial.lose(host, loss)).with_context(|| format!("{host} is {loss:?}"))?;
+    for loss in LOSSES {
+        for host in FIRST_HOSTS {
+            if is_long || SHORT_LOSSES.contains(&(host, loss)) {
+                (trial.lose(host, loss)).with_context(|| format!("{host} is {loss:?}"))?;
+            }
         }
     }
     trial.replace(&hulse).context("c is replaced")?;

@@ -50,7 +50,7 @@ pub enum Stop {
 
 const RELEASES: [&str; 4] = [REFERENCE, CURRENT, OLDER[0], OLDER[1]];
 
-/// The runs that have a stored fixture. The short tier repeats the first.
+/// The runs that have a stored fixture. The short tier repeats the first instead of loading it.
 const FIXTURES: [(&str, Stop); 2] = [(REFERENCE, Stop::Kill), (CURRENT, Stop::Clean)];
 
 /// The fixture of a cluster that Hulse has served during the hold. It is never rewritten.
@@ -97,6 +97,10 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
         .into_iter()
         .filter(|(it, _)| is_wanted("fixtures") && is_from(it))
     {
+        let was_just_repeated = has_apache && is_wanted("conversions") && release == REFERENCE;
+        if was_just_repeated && !options.long && !options.write {
+            continue;
+        }
         report.step(
             &format!("takeover: the stored cluster of Pulsar {release}"),
             || {
