@@ -47,6 +47,7 @@ impl Dispatcher {
         if !view.entry_ranges.contains(position) || self.cursor.is_acked(position, view) {
             return;
         }
+        let is_first_report = !self.damaged.contains(position);
         let attempts = self.note_dropped(position, consumer);
         self.damaged.distrust_next_ack(position, consumer);
         let is_incomplete = view
@@ -61,7 +62,7 @@ impl Dispatcher {
             .pending_acks()
             .and_then(PendingAcks::cumulative);
         if let Some((transaction, held_to)) = held
-            && attempts == 1
+            && is_first_report
             && position < held_to
             && stored::holder(self.cursor()) == Some(consumer)
         {

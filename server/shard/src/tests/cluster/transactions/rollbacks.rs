@@ -102,14 +102,20 @@ fn a_commit_takes_a_message_whose_second_copy_was_damaged_after_the_ack() {
 
 #[test]
 fn a_commit_leaves_a_message_that_was_damaged_before_the_ack_and_after_it() {
-    let mut cluster = cluster();
-    let (sent, id) = (cluster.publish_many(A, 2), cluster.open());
-    cluster.connect(Exclusive);
-    cluster.send(A, checksum_mismatch(sent[0]));
-    assert_eq!(cluster.hold_to(2, id, sent[1]), None);
-    cluster.send(A, checksum_mismatch(sent[0]));
-    cluster.end(id, true);
-    assert_eq!(cluster.backlog_of("sub"), 1);
+    for is_reloaded in [false, true] {
+        let mut cluster = cluster();
+        let (sent, id) = (cluster.publish_many(A, 2), cluster.open());
+        cluster.connect(Exclusive);
+        cluster.send(A, checksum_mismatch(sent[0]));
+        assert_eq!(cluster.hold_to(2, id, sent[1]), None);
+        if is_reloaded {
+            cluster.admin_op(A, AdminOp::Unload);
+            cluster.connect(Exclusive);
+        }
+        cluster.send(A, checksum_mismatch(sent[0]));
+        cluster.end(id, true);
+        assert_eq!(cluster.backlog_of("sub"), 1, "{is_reloaded}");
+    }
 }
 
 /// Such an ack would leave the message, which would then come again after the receipt.
