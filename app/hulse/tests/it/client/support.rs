@@ -18,8 +18,8 @@ use std::task::Poll;
 use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 
-/// A generous timeout that only a failing test reaches. A seed of the model can take a minute on a slow machine.
-const TIMEOUT: Duration = Duration::from_secs(180);
+/// A generous timeout that only a failing test reaches.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A delay that no test waits out.
 pub const NEVER: Duration = Duration::from_secs(3600);
