@@ -9,6 +9,7 @@ mod forwarding;
 mod metadata;
 mod replication;
 mod shards;
+mod subscription_change;
 mod topic_requests;
 mod topics;
 mod transaction_calls;

@@ -152,6 +152,44 @@ pub fn clear(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     change(write(view, topic, |state| *state = TopicState::default())?)
 }
 
+/// A topic's partitions at one moment. Two values differ if an expansion has run between them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Partitioning {
+    all_partitions: u32,
+    record_version: Option<i64>,
+    /// The version of the state, if it is that of an interrupted expansion.
+    expansion_version: Option<i64>,
+}
+
+impl Partitioning {
+    /// Includes those of an interrupted expansion. 0 if the topic is not partitioned.
+    pub fn all_partitions(self) -> u32 {
+        self.all_partitions
+    }
+
+    /// Whether an interrupted expansion has yet to be resumed.
+    pub fn is_expanding(self) -> bool {
+        self.expansion_version.is_some()
+    }
+}
+
+/// `None` while an expansion is running.
+pub fn settled_partitioning(
+    view: &mut View,
+    topic: &TopicName,
+) -> Result<Option<Partitioning>, Halt> {
+    // The state is read first: an expansion removes it after it has updated the record.
+    let expansion = read(view, topic)?.filter(|(state, _)| state.partitions.is_some());
+    if expansion.is_some() && !view.children(&paths::topic_leases(topic))?.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Partitioning {
+        all_partitions: topics::all_partitions(view, topic)?,
+        record_version: topics::partitioned(view, topic)?.map(|found| found.version),
+        expansion_version: expansion.map(|(_, version)| version),
+    }))
+}
+
 /// The target count of an unfinished expansion, or 0 if there is none.
 pub(crate) fn target_partitions(view: &mut View, topic: &TopicName) -> Result<u32, Halt> {
     Ok(read(view, topic)?

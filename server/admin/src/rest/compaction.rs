@@ -41,7 +41,7 @@ async fn compact(
     PersistentTopic(topic): PersistentTopic,
 ) -> ApiResult<Empty> {
     let started = broker
-        .execute_on_partitions(&topic, AdminOp::Compact)
+        .change_subscriptions(&topic, AdminOp::Compact)
         .await?;
     match started.iter().any(|(_, one)| *one == AdminResult::NotDone) {
         true => Err(ApiError::new(409, "Compaction already in progress")),

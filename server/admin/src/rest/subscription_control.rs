@@ -32,16 +32,11 @@ async fn pause<const IS_PAUSED: bool>(
     Subscription(subscription): Subscription,
 ) -> ApiResult<Empty> {
     authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
-    let control = Control::Pause(IS_PAUSED);
-    broker
-        .execute_on_partitions(
-            &topic,
-            AdminOp::Control {
-                subscription,
-                control,
-            },
-        )
-        .await?;
+    let op = AdminOp::Control {
+        subscription,
+        control: Control::Pause(IS_PAUSED),
+    };
+    broker.change_subscriptions(&topic, op).await?;
     Ok(Empty::NoContent)
 }
 

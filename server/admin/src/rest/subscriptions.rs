@@ -79,6 +79,7 @@ async fn create(
         properties,
         is_replicated,
     };
+    let change = broker.begin_subscription_change(&topic).await?;
     let partitions = match broker.partition_count(&topic, true).await {
         Ok(0) => vec![topic.clone()],
         Ok(count) => topic.partitions(count).collect(),
@@ -105,6 +106,7 @@ async fn create(
     if !results.contains(&AdminResult::Done) {
         return Err(ApiError::new(409, "Subscription already exists for topic"));
     }
+    change.finish(op).await?;
     let warning = replication_warning(&broker, is_replicated);
     Ok(Warned(Empty::NoContent, warning))
 }
@@ -117,9 +119,10 @@ async fn delete(
     Query(query): Query<ForceQuery>,
 ) -> ApiResult<Empty> {
     authorize_if_redrive(&broker, &caller, &topic, &subscription).await?;
+    let force = query.force.is_true();
+    let change = broker.begin_subscription_change(&topic).await?;
     let partitions = broker.partitions(&topic).await?;
-    let op =
-        (broker.unsubscription(&partitions.names, subscription, query.force.is_true())).await?;
+    let op = (broker.unsubscription(&partitions.names, subscription.clone(), force)).await?;
     let (mut is_deleted, mut is_missing, mut first_error) = (false, false, None);
     // Continue after a partition fails or lacks the subscription, or the remaining ones could
     // never be deleted.
@@ -135,11 +138,19 @@ async fn delete(
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
-    match first_error {
-        Some(error) => Err(error),
-        None if is_missing || !is_deleted => Err(ApiError::new(404, "Subscription not found")),
-        None => Ok(Empty::NoContent),
+    if let Some(error) = first_error {
+        return Err(error);
     }
+    // `op` may be forced because there were no consumers, which need not hold any more.
+    let repetition = AdminOp::Unsubscribe {
+        subscription,
+        force,
+    };
+    change.finish(repetition).await?;
+    if is_missing || !is_deleted {
+        return Err(ApiError::new(404, "Subscription not found"));
+    }
+    Ok(Empty::NoContent)
 }
 
 async fn properties(
@@ -164,7 +175,7 @@ async fn set_properties(
         subscription: name,
         properties,
     };
-    broker.execute_on_partitions(&topic, op).await?;
+    broker.change_subscriptions(&topic, op).await?;
     Ok(Empty::NoContent)
 }
 
@@ -190,7 +201,7 @@ async fn set_replicated(
         subscription: name,
         is_replicated,
     };
-    broker.execute_on_partitions(&topic, op).await?;
+    broker.change_subscriptions(&topic, op).await?;
     Ok(Warned(
         Empty::NoContent,
         replication_warning(&broker, is_replicated),

@@ -4,6 +4,7 @@ mod authorization;
 mod console;
 mod coordinators;
 mod credentials;
+mod expansions;
 mod leases;
 mod limits;
 mod routing;

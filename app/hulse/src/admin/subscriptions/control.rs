@@ -14,16 +14,21 @@ pub struct Control<'a> {
     pub api: &'a Api,
     topic: TopicName,
     name: String,
-    /// The partitions that have it.
+    /// The partitions that have it, or the topic if they all do.
     parts: Vec<TopicName>,
 }
 
 impl<'a> Control<'a> {
     pub fn find(api: &'a Api, names: Names) -> Result<Control<'a>> {
         let (topic, name) = (names.topic.find(api)?, names.subscription);
+        let mut parts = parts_with(api, &topic, &name)?;
+        // Only a request for the whole topic also reaches the partitions that are being added.
+        if parts == topic.parts() {
+            parts = vec![topic.name.clone()];
+        }
         Ok(Control {
             api,
-            parts: parts_with(api, &topic, &name)?,
+            parts,
             topic: topic.name,
             name,
         })

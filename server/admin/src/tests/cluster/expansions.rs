@@ -1,0 +1,113 @@
+//! Changes to the subscriptions of a topic while partitions are added to it.
+
+use super::{Cluster, Node, TOPICS, eventually};
+use hulse_events::{AdminOp, Control};
+use hulse_model::TopicName;
+use hulse_resources::topics;
+use serde_json::{Value, json};
+
+const PARTITIONS: u32 = 24;
+const CONTROL: &str = "/hulse/control/persistent/public/default";
+
+/// A topic with two partitions and the subscriptions `s` and `z`, which are copied in this order.
+async fn create(node: &Node, topic: &str) {
+    node.ok("PUT", &format!("{TOPICS}/{topic}/partitions"), "2")
+        .await;
+    for name in ["s", "z"] {
+        node.ok("PUT", &format!("{TOPICS}/{topic}/subscription/{name}"), "")
+            .await;
+    }
+}
+
+/// The statistics of a partition's subscriptions, or null if it does not exist.
+async fn subscriptions(node: &Node, topic: &str, partition: u32) -> Value {
+    let path = format!("{TOPICS}/{topic}-partition-{partition}/stats");
+    node.call("GET", &path, "").await.body["subscriptions"].clone()
+}
+
+/// Sends a request as soon as an expansion has begun to copy the subscriptions. Returns those of
+/// each partition when both have ended.
+async fn during_expansion(cluster: &Cluster, topic: &str, request: [&str; 3]) -> Vec<Value> {
+    let [expanding, other] = &cluster.nodes;
+    let (path, count) = (
+        format!("{TOPICS}/{topic}/partitions"),
+        PARTITIONS.to_string(),
+    );
+    let change = async {
+        eventually(async || subscriptions(other, topic, 2).await["s"].is_object()).await;
+        let [method, path, body] = request;
+        other.ok(method, path, body).await;
+    };
+    tokio::join!(expanding.ok("POST", &path, &count), change);
+    let mut all = Vec::new();
+    for partition in 0..PARTITIONS {
+        all.push(subscriptions(other, topic, partition).await);
+    }
+    all
+}
+
+#[tokio::test]
+async fn a_subscription_that_is_created_or_deleted_meanwhile_is_so_on_all_partitions() {
+    let cluster = Cluster::start().await;
+    create(&cluster.nodes[0], "created").await;
+    let path = format!("{TOPICS}/created/subscription/new");
+    for found in during_expansion(&cluster, "created", ["PUT", &path, ""]).await {
+        assert!(found["new"].is_object(), "{found}");
+    }
+    create(&cluster.nodes[0], "deleted").await;
+    let path = format!("{TOPICS}/deleted/subscription/z");
+    for found in during_expansion(&cluster, "deleted", ["DELETE", &path, ""]).await {
+        assert!(found["s"].is_object() && found["z"].is_null(), "{found}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_setting_that_is_changed_meanwhile_holds_on_all_partitions() {
+    let cluster = Cluster::start().await;
+    create(&cluster.nodes[0], "paused").await;
+    let path = format!("{CONTROL}/paused/subscription/z/pause");
+    for found in during_expansion(&cluster, "paused", ["POST", &path, ""]).await {
+        assert_eq!(found["z"]["paused"], true);
+    }
+    create(&cluster.nodes[0], "labelled").await;
+    let path = format!("{TOPICS}/labelled/subscription/z/properties");
+    for found in during_expansion(&cluster, "labelled", ["PUT", &path, r#"{"a":"b"}"#]).await {
+        assert_eq!(found["z"]["subscriptionProperties"], json!({"a": "b"}));
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_change_is_repeated_after_an_expansion_that_began_later() {
+    let cluster = Cluster::start().await;
+    let (node, topic) = (&cluster.nodes[0], TopicName::parse("p").unwrap());
+    create(node, "p").await;
+    let change = node.api.broker.begin_subscription_change(&topic).await;
+    node.ok("POST", &format!("{TOPICS}/p/partitions"), "3")
+        .await;
+    let pause = AdminOp::Control {
+        subscription: "s".to_owned(),
+        control: Control::Pause(true),
+    };
+    change.unwrap().finish(pause).await.unwrap();
+    assert_eq!(subscriptions(node, "p", 2).await["s"]["paused"], true);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_change_reaches_what_an_interrupted_expansion_has_copied() {
+    let cluster = Cluster::start().await;
+    let (node, topic) = (&cluster.nodes[0], TopicName::parse("p").unwrap());
+    create(node, "p").await;
+    let prepare =
+        (node.api.broker).change_metadata(|view| topics::prepare_partitions(view, &topic, 4, 0));
+    prepare.await.unwrap();
+    let copy = format!("{TOPICS}/p-partition-2/subscription/z");
+    node.call("PUT", &copy, "").await;
+    assert!(subscriptions(node, "p", 2).await["z"].is_object());
+    node.ok("DELETE", &format!("{TOPICS}/p/subscription/z"), "")
+        .await;
+    assert!(subscriptions(node, "p", 2).await["z"].is_null());
+    cluster.stop().await;
+}
