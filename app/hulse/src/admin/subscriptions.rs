@@ -193,6 +193,9 @@ impl Change {
                 failures.push((part, error));
             }
         }
+        if failures.is_empty() && method == Method::DELETE && topic.partitions > 0 {
+            delete_copies(api, &topic, &name)?;
+        }
         let changed = parts.len() - failures.len();
         match failures.into_iter().next() {
             None => Ok(Report::done(format!("{result} {subject}"))),
@@ -205,6 +208,16 @@ impl Change {
                 ),
             )),
         }
+    }
+}
+
+/// Deletes a subscription that an addition of partitions has copied while it was being deleted. The
+/// broker orders this request for the whole topic after that addition.
+fn delete_copies(api: &Api, topic: &Topic, name: &str) -> Result<()> {
+    match api.call(Method::DELETE, &path(topic, name)?) {
+        // Some partitions lack it, or a consumer has subscribed again.
+        Err(error) if [exit::NOT_FOUND, exit::CONFLICT].contains(&error.exit_code()) => Ok(()),
+        result => result.map(drop),
     }
 }
 

@@ -10,10 +10,18 @@ use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use hulse_resources::{topic_state, topics};
 use hulse_warnings::{Code, Warning};
+use std::collections::BTreeSet;
 
 /// These bound the reads that look for keys in a backlog.
 const SAMPLED_PARTITIONS: usize = 16;
 const SAMPLED_SUBSCRIPTIONS: usize = 8;
+
+/// What another partition needs in order to get a subscription of the first.
+struct SubscriptionCopy {
+    name: String,
+    creation: AdminOp,
+    is_paused: bool,
+}
 
 impl Workflows {
     /// Adds partitions and copies the first partition's subscriptions to them. The copies start at
@@ -77,33 +85,48 @@ impl LeasedTopic {
         let old_count = lease
             .change(|view| topics::prepare_partitions(view, topic, partitions, max))
             .await?;
-        if topic.domain() == Domain::Persistent {
-            self.copy_subscriptions(old_count, partitions).await?;
+        let all = Vec::from_iter(topic.partitions(partitions));
+        let others = all.get(1..).unwrap_or_default();
+        let added = all.get(old_count as usize..).unwrap_or_default();
+        let copied = self.copies_of_first_partition(&all).await?;
+        for copy in &copied {
+            // Existing partitions that lack it get it too, as in Pulsar.
+            self.execute_on(others, &copy.creation).await?;
+            self.copy_pause(copy, added).await?;
         }
         lease
             .change(|view| topics::update_partitions(view, topic, partitions))
             .await?;
+        // A consumer that has subscribed meanwhile knows only the old partitions. It would subscribe
+        // to the others when it finds them, and miss their messages until then.
+        let copied_names = BTreeSet::from_iter(copied.iter().map(|copy| &copy.name));
+        for copy in self.copies_of_first_partition(&all).await? {
+            if !copied_names.contains(&copy.name) {
+                self.execute_on(added, &copy.creation).await?;
+                self.copy_pause(&copy, added).await?;
+            }
+        }
         // A leftover state only costs a repetition.
         drop(lease.change(|view| topic_state::clear(view, topic)).await);
         Ok(())
     }
 
-    /// Creates the first partition's durable subscriptions on every partition that lacks them,
-    /// including existing partitions, as Pulsar does. Only the new partitions get its pauses, since
-    /// an operator may have paused or resumed each of the others.
-    async fn copy_subscriptions(&self, old_count: u32, count: u32) -> ApiResult<()> {
-        let partitions: Vec<TopicName> = self.topic.partitions(count).collect();
-        let Some((first, others)) = partitions.split_first() else {
-            return Ok(());
+    /// Describes the durable subscriptions of the first of `partitions` that the others need too.
+    async fn copies_of_first_partition(
+        &self,
+        partitions: &[TopicName],
+    ) -> ApiResult<Vec<SubscriptionCopy>> {
+        let mut copies = Vec::new();
+        let (Some(first), Domain::Persistent) = (partitions.first(), self.topic.domain()) else {
+            return Ok(copies);
         };
-        let added = partitions.get(old_count as usize..).unwrap_or_default();
         let snapshot = self.broker.stats(first).await?;
         let detailed = snapshot.details.subscriptions;
         for (stats, details) in snapshot.stats.subscriptions.iter().zip(detailed) {
             if !stats.is_durable {
                 continue;
             }
-            let op = match stats.role() {
+            let creation = match stats.role() {
                 // A partition creates these when it needs them.
                 CursorRole::Replicator
                 | CursorRole::Redrive
@@ -119,19 +142,28 @@ impl LeasedTopic {
                     is_replicated: details.is_replicated,
                 },
             };
-            self.execute_on(others, op).await?;
-            if stats.is_paused {
-                let pause = AdminOp::Control {
-                    subscription: stats.name.clone(),
-                    control: Control::Pause(true),
-                };
-                self.execute_on(added, pause).await?;
-            }
+            copies.push(SubscriptionCopy {
+                name: stats.name.clone(),
+                creation,
+                is_paused: stats.is_paused,
+            });
         }
-        Ok(())
+        Ok(copies)
     }
 
-    async fn execute_on(&self, partitions: &[TopicName], op: AdminOp) -> ApiResult<()> {
+    /// Only new partitions get a pause, since an operator may have paused or resumed each of the others.
+    async fn copy_pause(&self, copy: &SubscriptionCopy, added: &[TopicName]) -> ApiResult<()> {
+        if !copy.is_paused {
+            return Ok(());
+        }
+        let pause = AdminOp::Control {
+            subscription: copy.name.clone(),
+            control: Control::Pause(true),
+        };
+        self.execute_on(added, &pause).await
+    }
+
+    async fn execute_on(&self, partitions: &[TopicName], op: &AdminOp) -> ApiResult<()> {
         let execute = |partition| {
             self.broker
                 .execute_leased(partition, op.clone(), self.lease.path())

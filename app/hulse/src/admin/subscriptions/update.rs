@@ -1,7 +1,7 @@
 //! `hulse subscriptions update`.
 
 use super::properties::{NewProperties, Setting};
-use super::{Names, encoded, parts_with};
+use super::{Names, encoded, parts_with, path};
 use crate::admin::api::Api;
 use crate::admin::report::{Report, members};
 use crate::admin::target::topic_path;
@@ -65,6 +65,11 @@ impl Update {
         for part in parts_with(api, &topic, &name)? {
             let path = format!("{}/subscription/{}", topic_path(&part)?, encoded(&name)?);
             parts.push((api.get(&format!("{path}/properties"))?, path));
+        }
+        // Only a request for the whole topic also reaches the partitions that are being added.
+        let are_alike = parts.iter().all(|(found, _)| *found == parts[0].0);
+        if are_alike && parts.len() == topic.parts().len() {
+            parts = vec![(parts[0].0.clone(), path(&topic, &name)?)];
         }
         let is_absent = |key: &&String| parts.iter().all(|(it, _)| it.get(key).is_none());
         if let Some(key) = self.removed.iter().find(is_absent) {

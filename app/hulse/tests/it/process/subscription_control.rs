@@ -9,6 +9,8 @@ use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandSend, MessageMetadata, SingleMessageMetadata};
+use serde_json::Value;
+use std::ops::Range;
 use std::process::Output;
 use std::time::Duration;
 
@@ -86,6 +88,39 @@ fn adding_partitions_pauses_no_partition_that_was_running() {
         output(&broker, &list).contains("(paused)")
     };
     assert_eq!([0, 1, 2].map(is_paused), [true, false, true]);
+}
+
+#[test]
+fn commands_reach_the_partitions_that_are_being_added() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(&folder);
+    let topic = "/admin/v2/persistent/public/default/t";
+    let subscription = |partition: u32, name: &str| {
+        let path = format!("{topic}-partition-{partition}/stats");
+        let body = call(&broker.web, "GET", &path, "").unwrap().body;
+        let stats: Value = serde_json::from_str(&body).unwrap_or_default();
+        stats["subscriptions"][name].clone()
+    };
+    let run_while_adding = |added: Range<u32>, line: &str| {
+        std::thread::scope(|scope| {
+            let expansion = scope.spawn(|| {
+                let (path, count) = (format!("{topic}/partitions"), added.end.to_string());
+                assert_eq!(
+                    call(&broker.web, "POST", &path, &count).unwrap().status,
+                    204
+                );
+            });
+            // The expansion has read the subscriptions once it has made its first copy.
+            while subscription(added.start, "other").is_null() && !expansion.is_finished() {}
+            output(&broker, line);
+        });
+    };
+    run_while_adding(2..30, "subscriptions pause t s");
+    assert_eq!(subscription(29, "s")["paused"], true);
+    run_while_adding(30..60, "subscriptions update t s --property a=b");
+    assert_eq!(subscription(59, "s")["subscriptionProperties"]["a"], "b");
+    run_while_adding(60..90, "subscriptions delete t s --yes");
+    assert!((0..90).all(|partition| subscription(partition, "s").is_null()));
 }
 
 #[test]

@@ -78,6 +78,32 @@ async fn a_setting_that_is_changed_meanwhile_holds_on_all_partitions() {
     cluster.stop().await;
 }
 
+/// A consumer subscribes to each partition that it knows of, without a request for the whole topic.
+#[tokio::test]
+async fn a_subscription_that_the_first_partition_gets_meanwhile_is_copied_to_the_new_ones() {
+    let cluster = Cluster::start().await;
+    let [expanding, other] = &cluster.nodes;
+    // An attempt counts only if the old count still held after the subscription was created.
+    for attempt in 0..20 {
+        let topic = format!("p{attempt}");
+        create(other, &topic).await;
+        let count = format!("{TOPICS}/{topic}/partitions");
+        let subscribe = async {
+            eventually(async || subscriptions(other, &topic, 2).await["s"].is_object()).await;
+            let path = format!("{TOPICS}/{topic}-partition-0/subscription/new");
+            other.ok("PUT", &path, "").await;
+            other.get(&count).await["partitions"] == 2
+        };
+        let (_, was_in_time) = tokio::join!(expanding.ok("POST", &count, "100"), subscribe);
+        if was_in_time {
+            assert!(subscriptions(other, &topic, 99).await["new"].is_object());
+            assert!(subscriptions(other, &topic, 1).await["new"].is_null());
+            return cluster.stop().await;
+        }
+    }
+    panic!("each expansion ended before the subscription was created");
+}
+
 #[tokio::test]
 async fn a_change_is_repeated_after_an_expansion_that_began_later() {
     let cluster = Cluster::start().await;
