@@ -115,12 +115,12 @@ fn commands_reach_the_partitions_that_are_being_added() {
             output(&broker, line);
         });
     };
-    run_while_adding(2..30, "subscriptions pause t s");
-    assert_eq!(subscription(29, "s")["paused"], true);
-    run_while_adding(30..60, "subscriptions update t s --property a=b");
-    assert_eq!(subscription(59, "s")["subscriptionProperties"]["a"], "b");
-    run_while_adding(60..90, "subscriptions delete t s --yes");
-    assert!((0..90).all(|partition| subscription(partition, "s").is_null()));
+    run_while_adding(2..100, "subscriptions pause t s");
+    assert_eq!(subscription(99, "s")["paused"], true);
+    run_while_adding(100..200, "subscriptions update t s --property a=b");
+    assert_eq!(subscription(199, "s")["subscriptionProperties"]["a"], "b");
+    run_while_adding(200..300, "subscriptions delete t s --yes");
+    assert!((0..300).all(|partition| subscription(partition, "s").is_null()));
 }
 
 #[test]
