@@ -122,8 +122,15 @@ final class Storms {
         Process process = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1", "-cp",
                 System.getProperty("java.class.path"), "Storms", place.url, topic, String.valueOf(count))
                 .redirectError(ProcessBuilder.Redirect.DISCARD).start();
-        Guest.equal(process.inputReader().readLine(), "connected", "what the producer's process said");
-        return process;
+        // Pulsar 5's client writes its log to the same stream.
+        List<String> output = new ArrayList<>();
+        for (String line; (line = process.inputReader().readLine()) != null; ) {
+            if (line.equals("connected")) {
+                return process;
+            }
+            output.add(line);
+        }
+        throw new AssertionError("the producer's process ended before it connected: " + output);
     }
 
     /** A producer in a process of its own: it sends so many after the last one that the broker has of it, and an end. */
