@@ -238,10 +238,16 @@ pub fn llvm_profdata() -> Result<PathBuf> {
     let of_rustup = Path::new(libraries.trim()).join("../bin/llvm-profdata");
     let prefix = cache()?.join(format!("llvm-tools-{major}"));
     let of_conda = prefix.join("bin/llvm-profdata");
-    for program in [of_rustup, "llvm-profdata".into(), of_conda.clone()] {
+    for program in [of_rustup.clone(), "llvm-profdata".into(), of_conda.clone()] {
         if ask(&program, "--version").is_ok_and(|it| it.contains(&format!("version {major}."))) {
             return Ok(program);
         }
+    }
+    // conda-forge can be a version behind rustc, but not every toolchain is from rustup.
+    let mut rustup = Command::new("rustup");
+    rustup.args(["component", "add", "llvm-tools"]);
+    if run_checked(&mut rustup, BUILD_TIMEOUT).is_ok() && of_rustup.exists() {
+        return Ok(of_rustup);
     }
     conda_create(&prefix, &[&format!("llvm-tools={major}")]).with_context(|| {
         format!("llvm-profdata {major} is missing; `rustup component add llvm-tools` installs it")
