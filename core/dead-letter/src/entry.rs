@@ -8,7 +8,7 @@ use crate::owner::{REAL_SUBSCRIPTION, REAL_TOPIC, source_of};
 use bytes::Bytes;
 use hulse_events::DeadLetterRequest;
 use hulse_model::hash::java_string_hash;
-use hulse_model::{TopicName, WallTime};
+use hulse_model::{MessageId, TopicName, WallTime};
 use hulse_pulsar_wire::compression::compress;
 use hulse_pulsar_wire::dead_letter::{Origin, Property, UserFields, encode_entry};
 use hulse_pulsar_wire::frame::max_entry_size;
@@ -72,8 +72,7 @@ pub(crate) fn copies_of(
         properties.retain(|pair| pair.key != SOURCE_POSITION_PROPERTY);
         let mut origin = None;
         if request.is_redrive {
-            let partition = source_of(&contents, &message).and_then(|topic| topic.partition());
-            route = partition.unwrap_or(route);
+            route = original_partition(&contents, &message).unwrap_or(route);
             restore_properties(&mut message.fields, contents.origin.as_ref());
         } else {
             origin = Some(record_origin(&mut message, request, source));
@@ -145,6 +144,24 @@ fn too_large(bytes: usize, limit: usize) -> String {
     format!("its copy would have {bytes} bytes, and the limit is {limit} (maxMessageSize)")
 }
 
+/// `hulse-client`, and Java for a retry, name the topic without its partition. The id has it then.
+fn original_partition(contents: &Contents, message: &Message) -> Option<u32> {
+    if let Some(partition) = source_of(contents, message)?.partition() {
+        return Some(partition);
+    }
+    let id = match &contents.origin {
+        Some(origin) => &origin.message_id,
+        None => origin_id(&message.fields)?,
+    };
+    MessageId::parse(id).ok()?.partition
+}
+
+fn origin_id(fields: &UserFields) -> Option<&str> {
+    fields
+        .property(ORIGIN_ID)
+        .or(fields.property(OLD_ORIGIN_ID))
+}
+
 fn route_by_key(message: &Message) -> Option<u32> {
     let key = message.fields.key.as_ref();
     match key.or(message.metadata.ordering_key.as_ref()) {
@@ -177,10 +194,7 @@ fn record_origin(message: &mut Message, request: &DeadLetterRequest, source: &To
     let fields = &mut message.fields;
     if let Some(topic) = retried_from(fields, request, source) {
         origin.topic = topic.to_string();
-        if let Some(id) = fields
-            .property(ORIGIN_ID)
-            .or(fields.property(OLD_ORIGIN_ID))
-        {
+        if let Some(id) = origin_id(fields) {
             origin.message_id = id.to_owned();
         }
     } else {

@@ -373,6 +373,19 @@ fn a_retried_message_returns_to_its_first_topic_and_can_be_retried_again() {
     }
 }
 
+/// `hulse-client` writes these properties for a dead letter, and for a retry.
+#[test]
+fn a_message_returns_to_the_partition_in_its_id_if_its_topic_names_none() {
+    let moved = with_properties(&[
+        ("REAL_TOPIC", "persistent://public/default/t"),
+        ("ORIGIN_MESSAGE_ID", "1:2:5:0"),
+    ]);
+    let by_broker = build("t-sub-RETRY", &request(moved.clone())).unwrap();
+    for dead_letter in [by_broker[0].entry.clone(), moved] {
+        assert_eq!(returned(dead_letter).remove(0).partition, Some(5));
+    }
+}
+
 /// Go batches the dead letters of all partitions.
 #[test]
 fn each_message_of_a_batch_returns_to_its_own_partition() {
