@@ -38,7 +38,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
                 op_id,
                 BrokerError::new(ErrorCode::ServiceNotReady, text),
             );
-            request_close(session, ctx, id, CloseNotification::Nothing);
+            close_silently(session, ctx, id);
             session.send_success(ctx, request_id);
         }
     }
@@ -49,6 +49,11 @@ fn cancel(session: &mut Session, ctx: &mut Context<'_>, op_id: u64, error: Broke
     if let Some(PendingRequest::Consumer { request_id, .. }) = session.take_pending(op_id) {
         session.send_error(ctx, request_id, error);
     }
+}
+
+/// Removes the consumer from its topic, and tells the client nothing.
+pub(super) fn close_silently(session: &mut Session, ctx: &mut Context<'_>, id: ConsumerId) {
+    request_close(session, ctx, id, CloseNotification::Nothing);
 }
 
 fn request_close(
@@ -156,7 +161,7 @@ pub(crate) fn disconnect(
             if let Some(PendingRequest::Consumer { request_id, .. }) = session.take_pending(op_id) {
                 super::subscribe::refuse(session, ctx, id, request_id, error);
             }
-            request_close(session, ctx, id, CloseNotification::Nothing);
+            close_silently(session, ctx, id);
         }
         Some(HandleState::Closing(_)) | None => {}
     }

@@ -32,8 +32,13 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
         Ok(allowed) => allowed,
         Err(error) => return refuse(session, ctx, consumer_id, request_id, error),
     };
-    if session.consumers.ready(consumer_id).is_some() {
-        return session.send_success(ctx, request_id);
+    if let Some(consumer) = session.consumers.ready(consumer_id) {
+        if !consumer.has_sent_flow {
+            return session.send_success(ctx, request_id);
+        }
+        // Expectation: a library empties its queue before it subscribes again, and Go can do so on
+        // a connection that works. So the consumer starts again, as after a reconnect.
+        close_consumer::close_silently(session, ctx, consumer_id);
     }
     let op_id = session.add_pending(PendingRequest::Consumer {
         request_id,
