@@ -297,10 +297,14 @@ describe("without authentication", { timeout: 500_000 }, () => {
     await tab.shows(tab.region("Partitions"), /wide-partition-2 \S+ 2 2/);
     await tab.screenshot("partitioned");
     await tab.go("subscription", { topic: "wide", subscription: "s" });
+    await tab.shows(tab.region("Ack holes"), "wide-partition-2");
+    // The open page does not know of the new partition.
+    await admin("POST", `${TOPICS}/wide/partitions`, 4);
+    await admin("POST", `/hulse/publish/${TOPICS}/wide-partition-3`, { payload: base64("late") });
     await reset("latest", "", "", "to the end");
     assert.equal(await backlog("wide", "partitioned-stats"), 0);
     await reset("earliest", "", "", "to the earliest");
-    assert.equal(await backlog("wide", "partitioned-stats"), 6);
+    assert.equal(await backlog("wide", "partitioned-stats"), 7);
   });
 
   it("shows message ids that the command line and its own fields take", async () => {
@@ -416,6 +420,18 @@ describe("without authentication", { timeout: 500_000 }, () => {
     await tab.press("Publish");
     await tab.shows("#notice", "Published in partition");
     await tab.page.unrouteAll();
+  });
+
+  it("keeps the filter in the URL, but not over the user's step to another page", async () => {
+    await tab.go("topics", { namespace: "public/default" });
+    await tab.field("Filter").fill("a");
+    assert.match(tab.page.url(), /filter=a$/);
+    // The list is drawn again between the change of the URL and its event, as when a response arrives then.
+    await tab.field("Filter").evaluate((filter) => {
+      filter.ownerDocument.location.hash = "#/tenants";
+      filter.dispatchEvent(new Event("input"));
+    });
+    await tab.shows("h1", "Tenants");
   });
 
   it("rebuilds the exact bytes of recorded frames", async () => {
@@ -556,6 +572,9 @@ describe("dead letters", { timeout: 500_000 }, () => {
     await tab.press("Edit policy…");
     await tab.field("Maximum deliveries").fill("");
     await tab.field("Count lost connections").selectOption("No");
+    // The open page does not know of the new partition, which gets a copy of the first one's properties.
+    await admin("POST", `${TOPICS}/policy/partitions`, 3);
+    others.push(others[0]);
     await tab.confirm("Save", "Saved");
     await stores({ "hulse.redelivery.backoff-ms": "1500" });
     assert.ok((await admin("GET", `${TOPICS}/policy/partitioned-stats`)).subscriptions.s.paused);

@@ -2,11 +2,11 @@
 
 import { toBase64, utf8 } from "./bytes.js";
 import { groups } from "./format.js";
-import { pathOf, subscriptionPath } from "./names.js";
+import { parseTopic, partitionNames, pathOf, subscriptionPath } from "./names.js";
 
 /** @typedef {import("./names.js").Topic} Topic */
 /** @typedef {{role: string | null, superuser: boolean, tenants: string[], namespaces: string[], cluster: string, standalone: boolean, version: string}} Identity */
-/** @typedef {{query: URLSearchParams, signal: AbortSignal, identity: Identity}} Visit One visit to a page. */
+/** @typedef {{query: URLSearchParams, signal: AbortSignal, identity: Identity, replaceAddress: (address: string) => void}} Visit One visit to a page. */
 /** @typedef {{producerName: string, address: string, clientVersion: string, accessMode: string, connectedSince: string}} ProducerStats */
 /** @typedef {{consumerName: string, address: string, clientVersion: string, availablePermits: number, unackedMessages: number, msgOutCounter: number, blockedConsumerOnUnackedMsgs: boolean, lastAckedTimestamp: number}} ConsumerStats */
 /** @typedef {{type: string, msgBacklog: number, msgOutCounter: number, isDurable: boolean, paused?: boolean, activeConsumerName?: string, nonContiguousDeletedMessagesRanges: number, consumers: ConsumerStats[]}} SubscriptionStats */
@@ -193,6 +193,22 @@ export function orNull(error) {
  */
 export async function partitionCount(topic, signal) {
   return (await get(`admin/v2/${topic.fullPath}/partitions`, signal, { checkAllowAutoCreation: "false" })).partitions;
+}
+
+/**
+ * Yields the partitions for a change to each, including those that were added since the page read their count.
+ * A topic without partitions yields itself.
+ * @param {{topic: Topic, partitions: number}} known
+ * @returns {AsyncGenerator<{index: number, partition: Topic}>}
+ */
+export async function* currentPartitions({ topic, partitions }) {
+  // Leaving the page must not stop the change halfway.
+  const { signal } = new AbortController();
+  let names = partitionNames(topic, partitions);
+  for (let index = 0; index < names.length; index++) {
+    yield { index, partition: parseTopic(names[index]) };
+    if (partitions > 0 && index === names.length - 1) names = partitionNames(topic, await partitionCount(topic, signal));
+  }
 }
 
 /**

@@ -1,10 +1,10 @@
 // Resets or pauses a subscription, and skips or releases its messages.
 
-import { post } from "./api.js";
+import { currentPartitions, post } from "./api.js";
 import { openChange } from "./dialog.js";
 import { choice, definitions, h, reasonOf } from "./dom.js";
 import { counted, time } from "./format.js";
-import { idPattern, parseTopic, partitionNames, subscriptionPath } from "./names.js";
+import { idPattern, subscriptionPath } from "./names.js";
 
 /** @typedef {{topic: import("./names.js").Topic, partitions: number, subscription: string}} Cursor */
 
@@ -35,9 +35,9 @@ export function summary({ topic, partitions, subscription }, change, warning, de
  * @param {Cursor} cursor
  * @param {unknown} position
  */
-async function resetPartitions({ topic, partitions, subscription }, position) {
-  for (const [index, name] of partitionNames(topic, partitions).entries()) {
-    await post(`admin/v2/${subscriptionPath(parseTopic(name), subscription)}/resetcursor`, position).catch((error) => {
+async function resetPartitions(cursor, position) {
+  for await (const { index, partition } of currentPartitions(cursor)) {
+    await post(`admin/v2/${subscriptionPath(partition, cursor.subscription)}/resetcursor`, position).catch((error) => {
       throw index === 0 ? error : new Error(`Only the partitions before ${index} were reset: ${reasonOf(error)}`);
     });
   }

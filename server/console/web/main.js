@@ -96,7 +96,21 @@ async function render(page, query, signal) {
   }
   const open = PAGES.get(page);
   if (!open) throw new Error(`The console has no page '${page}'.`);
-  return open({ query, signal, identity });
+  return open({ query, signal, identity, replaceAddress: addressReplacer(signal) });
+}
+
+/**
+ * Lets the current page keep its state in the URL, until the user leaves it. A link changes the URL before
+ * `hashchange` ends the visit, and a replacement in between would undo the user's step.
+ * @param {AbortSignal} signal
+ */
+function addressReplacer(signal) {
+  let own = location.hash;
+  return (/** @type {string} */ next) => {
+    if (signal.aborted || location.hash !== own || next === own) return;
+    history.replaceState(null, "", next);
+    own = location.hash;
+  };
 }
 
 async function show() {

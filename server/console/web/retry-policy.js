@@ -1,9 +1,9 @@
 // Shows and edits a subscription's dead-letter policy and redelivery backoff, which are some of its properties.
 
-import { change, get, orNull } from "./api.js";
+import { change, currentPartitions, get, orNull } from "./api.js";
 import { openChange } from "./dialog.js";
 import { button, definitions, field, h, note, patch, reasonOf, section, select } from "./dom.js";
-import { parentName, parseTopic, partitionNames, shortName, subscriptionPath } from "./names.js";
+import { parentName, shortName, subscriptionPath } from "./names.js";
 import { formatField, parseField } from "./policy-values.js";
 import { poll } from "./poll.js";
 
@@ -96,8 +96,8 @@ async function store(cursor, policy) {
   // Leaving the page must not stop the change halfway.
   const { signal } = new AbortController();
   let changed = 0;
-  for (const [index, name] of partitionNames(cursor.topic, cursor.partitions).entries()) {
-    const path = propertiesPath(parseTopic(name), cursor.subscription);
+  for await (const { index, partition } of currentPartitions(cursor)) {
+    const path = propertiesPath(partition, cursor.subscription);
     try {
       /** @type {Properties | null} A partition can lack the subscription. */
       const stored = await get(path, signal).catch(orNull);

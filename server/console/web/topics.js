@@ -98,7 +98,7 @@ function showRows(container, table, rows, whenEmpty, signal) {
  * @param {string} namespace
  * @param {Visit} visit
  */
-async function list(namespace, { query, signal }) {
+async function list(namespace, { query, signal, replaceAddress }) {
   let all = await rowsOf("persistent", namespace, signal);
   let page = Math.max(0, Math.trunc(Number(query.get("page"))) - 1) || 0;
   let [shown, redraw] = [new AbortController(), () => {}];
@@ -112,7 +112,7 @@ async function list(namespace, { query, signal }) {
     previous.setAttribute("aria-disabled", String(page === 0));
     next.setAttribute("aria-disabled", String(page === pages - 1));
     fill(position, `${counted(matching.length, "topic")}, page ${number(page + 1)} of ${number(pages)}`);
-    history.replaceState(null, "", address("topics", { namespace, filter: filter.value, page: page > 0 ? String(page + 1) : "" }));
+    replaceAddress(address("topics", { namespace, filter: filter.value, page: page > 0 ? String(page + 1) : "" }));
     shown.abort();
     shown = new AbortController();
     const whenEmpty = all.length > 0 ? "No topic matches the filter." : "This namespace has no topics.";
