@@ -168,7 +168,7 @@ impl Partitioning {
     }
 
     /// Whether an interrupted expansion has yet to be resumed.
-    pub fn is_expanding(self) -> bool {
+    pub fn has_interrupted_expansion(self) -> bool {
         self.expansion_version.is_some()
     }
 }

@@ -72,10 +72,10 @@ impl BrokerFacade {
 
 impl SubscriptionChange<'_> {
     /// Repeats `op` on all partitions until no expansion has overlapped it.
-    pub async fn finish(self, op: AdminOp) -> ApiResult<()> {
+    pub async fn finish(&self, op: AdminOp) -> ApiResult<()> {
         let deadline = Instant::now() + WAIT_MAX;
         // The caller knows nothing of the partitions of an interrupted expansion.
-        let mut covered = (!self.at_start.is_expanding()).then_some(self.at_start);
+        let mut covered = (!self.at_start.has_interrupted_expansion()).then_some(self.at_start);
         loop {
             let current = self.broker.await_expansion(self.topic, deadline).await?;
             if covered == Some(current) {

@@ -3,8 +3,10 @@
 
 use super::prelude::*;
 use super::redrive_access::authorize_on_each;
+use hulse_events::AdminOp;
 use hulse_model::bundle::topic_hash;
 use hulse_model::{NamespaceName, TopicName};
+use std::collections::BTreeSet;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -42,13 +44,33 @@ async fn unsubscribe(
     Subscription(subscription): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
+    // A bundle has only some partitions of a topic, and the others keep their subscription.
+    let partitioned = match target.bundle() {
+        Some(_) => Vec::new(),
+        None => partitioned_among(&topics(&broker, &namespace, None).await?),
+    };
+    let begin = |topic| broker.begin_subscription_change(topic);
+    let changes = broker.try_each(&partitioned, begin).await?;
     let topics = topics(&broker, &namespace, target.bundle()).await?;
     authorize_on_each(&broker, &caller, &topics, &subscription).await?;
-    let op = broker.unsubscription(&topics, subscription, false).await?;
+    let op = (broker.unsubscription(&topics, subscription.clone(), false)).await?;
     let unsubscribe = |topic| broker.execute_if_exists(topic, op.clone());
     let results = broker.each(&topics, unsubscribe).await;
     results.into_iter().collect::<ApiResult<()>>()?;
+    let repetition = AdminOp::Unsubscribe {
+        subscription,
+        force: false,
+    };
+    let results = broker.each(&changes, |change| change.finish(repetition.clone()));
+    results.await.into_iter().collect::<ApiResult<()>>()?;
     Ok(Empty::NoContent)
+}
+
+/// The topics that have a partition in the list, once each.
+fn partitioned_among(topics: &[TopicName]) -> Vec<TopicName> {
+    let partitions = topics.iter().filter(|topic| topic.partition().is_some());
+    let names = BTreeSet::from_iter(partitions.map(TopicName::base));
+    Vec::from_iter(names.iter().filter_map(|name| TopicName::parse(name).ok()))
 }
 
 async fn topics(

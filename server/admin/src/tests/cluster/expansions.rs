@@ -59,6 +59,11 @@ async fn a_subscription_that_is_created_or_deleted_meanwhile_is_so_on_all_partit
     for found in during_expansion(&cluster, "deleted", ["DELETE", &path, ""]).await {
         assert!(found["s"].is_object() && found["z"].is_null(), "{found}");
     }
+    create(&cluster.nodes[0], "swept").await;
+    let path = "/admin/v2/namespaces/public/default/unsubscribe/z";
+    for found in during_expansion(&cluster, "swept", ["POST", path, ""]).await {
+        assert!(found["s"].is_object() && found["z"].is_null(), "{found}");
+    }
     cluster.stop().await;
 }
 
@@ -132,8 +137,16 @@ async fn a_change_reaches_what_an_interrupted_expansion_has_copied() {
     let copy = format!("{TOPICS}/p-partition-2/subscription/z");
     node.call("PUT", &copy, "").await;
     assert!(subscriptions(node, "p", 2).await["z"].is_object());
+    let replicated = format!("{TOPICS}/p/subscription/z/replicatedSubscriptionStatus");
+    node.ok("POST", &replicated, "true").await;
+    assert_eq!(subscriptions(node, "p", 2).await["z"]["replicated"], true);
     node.ok("DELETE", &format!("{TOPICS}/p/subscription/z"), "")
         .await;
     assert!(subscriptions(node, "p", 2).await["z"].is_null());
+    node.ok("PUT", &format!("{TOPICS}/p/subscription/new"), "")
+        .await;
+    assert!(subscriptions(node, "p", 3).await["new"].is_object());
+    node.ok("PUT", &format!("{TOPICS}/p/compaction"), "").await;
+    eventually(async || subscriptions(node, "p", 3).await["__compaction"].is_object()).await;
     cluster.stop().await;
 }
