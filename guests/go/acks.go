@@ -50,6 +50,32 @@ func batchesAndPartialAcks(place *place) {
 	expectSilence(subscribe(client, name, pulsar.Shared, byIndex), "nothing of the finished batch")
 }
 
+// The library returns permits for the acknowledged part of a batch. If the broker has not charged them, the queue
+// overflows, and the connection no longer reads the answers to acks.
+func partialBatchesInSmallQueue(place *place) {
+	const batches, size = 100, 5
+	client := place.client()
+	name := topic("small-queue")
+	byIndex := func(options *pulsar.ConsumerOptions) { options.EnableBatchIndexAcknowledgment = true }
+	consumer := subscribe(client, name, pulsar.Shared, answered, byIndex)
+	publishBatches(client, name, batches*size, size)
+	var left []string
+	var done []pulsar.MessageID
+	for i, message := range receiveAll(consumer, batches*size, false) {
+		if i%size == 0 {
+			left = append(left, string(message.Payload()))
+		} else {
+			done = append(done, message.ID())
+		}
+	}
+	try(consumer.AckIDList(done))
+	consumer.Close()
+	consumer = subscribe(client, name, pulsar.Shared, answered, byIndex,
+		func(options *pulsar.ConsumerOptions) { options.ReceiverQueueSize = 5 })
+	equal(texts(receiveAll(consumer, batches, true)), left, "what was left of the batches")
+	expectSilence(consumer, "nothing more")
+}
+
 // Messages by the handful: this client has no call for that, but a channel, and acknowledges by the list.
 func batchReceive(place *place) {
 	client := place.client()

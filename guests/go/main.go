@@ -37,6 +37,7 @@ var visits = []scenario{
 	{"pattern", pattern},
 	{"cumulative", cumulative},
 	{"batches_and_partial_acks", batchesAndPartialAcks},
+	{"partial_batches_in_small_queue", partialBatchesInSmallQueue},
 	{"batch_receive", batchReceive},
 	{"negative_ack", negativeAck},
 	{"delayed", delayed},

@@ -66,6 +66,7 @@ impl AddConsumer {
             is_replicated: false,
             uses_auto_consume: false,
             drops_early_commands: false,
+            returns_permits_for_acked: false,
             chunk_habits: ChunkHabits::default(),
             client_version: String::new(),
             address: String::new(),

@@ -384,8 +384,7 @@ pub struct Delivery {
     pub redelivery_count: u32,
     /// Which messages of the batch are still to be delivered; `None`: all.
     pub ack_set: Option<AckSet>,
-    /// The permit cost (P in PIP-491). Computed once and used on the wire, for the consumer's
-    /// permits and in all counters.
+    /// The permits that the consumer is charged (P in PIP-491).
     pub permits: u32,
     /// The consumer's epoch (Exclusive and Failover, if the consumer has one).
     pub epoch: Option<u64>,

@@ -381,6 +381,10 @@ pub struct AddConsumer {
     pub uses_auto_consume: bool,
     /// The client drops commands for the consumer until it has sent FLOW.
     pub drops_early_commands: bool,
+    /// The client returns a permit for each message of a batch, also for those that were acknowledged
+    /// before. Transcripts show only the `client_version` that implies it.
+    #[serde(skip)]
+    pub returns_permits_for_acked: bool,
     /// What its library does with chunks. Transcripts show only the `client_version` that implies it.
     #[serde(skip)]
     pub chunk_habits: ChunkHabits,

@@ -176,6 +176,15 @@ impl Peer {
     pub fn drops_early_commands(&self) -> bool {
         self.library.is_before(LibraryName::Go, (0, 20))
     }
+
+    /// `Expectation:` the Go client from 0.13 to 0.21 returns a permit for each message of a batch
+    /// that was acknowledged before. If those cost nothing, its bounded queue overflows, and the
+    /// connection stops reading. Later versions are left out until they have been tried: one that
+    /// returns fewer permits than it is charged would run out of them.
+    pub fn returns_permits_for_acked(&self) -> bool {
+        let is_before = |version| self.library.is_before(LibraryName::Go, version);
+        is_before((0, 22)) && !is_before((0, 13))
+    }
 }
 
 #[cfg(test)]

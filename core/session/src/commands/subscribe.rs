@@ -239,6 +239,7 @@ fn add_consumer(
         is_replicated: command.replicate_subscription_state(),
         uses_auto_consume: false,
         drops_early_commands: session.peer.drops_early_commands(),
+        returns_permits_for_acked: session.peer.returns_permits_for_acked(),
         chunk_habits: session.peer.chunk_habits(),
         subscription: command.subscription.unwrap_or_default(),
         name: command.consumer_name.unwrap_or_default(),

@@ -8,10 +8,17 @@ fn each_version_gets_the_accommodations_that_it_needs() {
     for (announced, asks_for_entry_metadata, expected) in [
         ("Pulsar Go 0.1", false, "coordinator early url"),
         ("Pulsar Go version unknown", false, "coordinator early url"),
-        ("Pulsar Go v0.15.1", true, "coordinator early url"),
+        ("Pulsar Go v0.12.0", true, "coordinator early url"),
+        ("Pulsar Go v0.13.0", true, "coordinator early url permits"),
         ("Pulsar-Go-version-unknown", true, "coordinator early url"),
-        ("Pulsar-Go-v0.19.0-forked", true, "coordinator early url"),
-        ("Pulsar-Go-v0.20.0", true, "coordinator url"),
+        (
+            "Pulsar-Go-v0.19.0-forked",
+            true,
+            "coordinator early url permits",
+        ),
+        ("Pulsar-Go-v0.20.0", true, "coordinator url permits"),
+        ("Pulsar-Go-v0.21.0", true, "coordinator url permits"),
+        ("Pulsar-Go-v0.22.0", true, "coordinator url"),
         ("3.1.2", false, "seek"),
         ("Pulsar-CPP-v4.0.1", true, "seek"),
         ("Pulsar-CPP-v4.1.0", true, ""),
@@ -31,6 +38,7 @@ fn each_version_gets_the_accommodations_that_it_needs() {
             ("seek", !peer.may_resubscribe_during_seek()),
             ("producer", !peer.supports_close_producer()),
             ("end", peer.supports_end_of_topic()),
+            ("permits", peer.returns_permits_for_acked()),
         ];
         let found = Vec::from_iter(
             all.iter()

@@ -44,6 +44,8 @@ pub(crate) struct Consumer {
     /// ACTIVE_CONSUMER_CHANGE has been sent at least once.
     pub(super) active_state_sent: bool,
     pub(super) drops_early_commands: bool,
+    /// A batch costs it all of its messages, also those that are acknowledged.
+    returns_permits_for_acked: bool,
     pub(super) chunk_habits: ChunkHabits,
     pub(super) chunk_acks: ChunkAcks,
     pub(super) connected_at: Instant,
@@ -130,6 +132,7 @@ impl Consumer {
             end_of_topic_sent: false,
             active_state_sent: false,
             drops_early_commands: add.drops_early_commands,
+            returns_permits_for_acked: add.returns_permits_for_acked,
             chunk_habits: add.chunk_habits,
             chunk_acks: ChunkAcks::default(),
             connected_at: now.instant,
@@ -223,7 +226,7 @@ impl Consumer {
             .saturating_sub(self.unwritten_bytes)
     }
 
-    /// Charges for an entry that is certain to be sent. All counters use the same cost.
+    /// Charges for an entry that is certain to be sent.
     pub fn debit(
         &mut self,
         entry: StoredEntry,
@@ -232,14 +235,19 @@ impl Consumer {
         now: Now,
     ) -> Delivery {
         let bytes = entry.body.len() as u64;
+        let charged = if self.returns_permits_for_acked {
+            cost.batch_size
+        } else {
+            cost.permits
+        };
         let had_no_permits = self.permits <= 0;
-        self.permits -= i64::from(cost.permits);
+        self.permits -= i64::from(charged);
         if !had_no_permits && self.permits <= 0 {
             self.out_of_permits_since = now.instant;
         }
         self.last.delivered = now.wall;
         self.messages_per_entry.add(cost.batch_size, now.instant);
-        self.totals.spent += u64::from(cost.permits);
+        self.totals.spent += u64::from(charged);
         self.unwritten_bytes += bytes;
         self.totals.messages_out += u64::from(cost.batch_size);
         self.totals.entries_out += 1;
@@ -250,7 +258,7 @@ impl Consumer {
             position: entry.position,
             redelivery_count,
             ack_set: cost.ack_set,
-            permits: cost.permits,
+            permits: charged,
             epoch: self.epoch,
             entry: entry.body,
         }

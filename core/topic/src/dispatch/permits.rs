@@ -1,5 +1,5 @@
 //! The permit cost of delivering an entry. It is computed once and used for all accounting
-//! (PIP-491).
+//! (PIP-491). Only `Consumer::debit` can charge more, for a library that returns more.
 
 use hulse_hash_ranges::KeyHasher;
 use hulse_model::AckSet;

@@ -3,7 +3,9 @@
 use super::fixture::{Fixture, at, bits, entry, marker, sized_entry, subscribe};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
-use hulse_events::{AckKind, LogRequest, SessionEvent, SubscriptionType, TopicCommand};
+use hulse_events::{
+    AckKind, AddConsumer, LogRequest, SessionEvent, SubscriptionType, TopicCommand,
+};
 use hulse_model::Position;
 
 const NOTHING: [i64; 0] = [];
@@ -96,6 +98,34 @@ fn partially_acked_batch_costs_remaining_messages() {
             fixture.topic.stats().subscriptions[0].consumers[0].messages_out,
             10
         );
+    }
+}
+
+#[test]
+fn partially_acked_batch_costs_all_messages_if_the_library_returns_all() {
+    for kind in SubscriptionType::ALL {
+        let mut fixture = Fixture::without_failover_delay();
+        fixture.publish_many(0);
+        fixture.publish_entry(900, 1, 0, entry(0, 10));
+        fixture.publish_entry(900, 1, 10, entry(10, 10));
+        fixture.consumer(1, 1, kind);
+        fixture.flow(1, 1, 20);
+        for position in [at(0), at(1)] {
+            fixture.ack_with(1, 1, None, AckKind::Individual, position, Some(bits(&[4])));
+        }
+        fixture.close_consumer(1, 1);
+        fixture.take_deliveries(1);
+        let add = AddConsumer {
+            returns_permits_for_acked: true,
+            ..subscribe(2, kind)
+        };
+        fixture.subscribe(1, add);
+        fixture.flow(1, 2, 5);
+        let got = fixture.take_deliveries(1);
+        assert_eq!(got.len(), 1, "{kind:?}");
+        assert_eq!((got[0].permits, permits(&fixture)), (10, -5));
+        fixture.flow(1, 2, 9);
+        assert_eq!(fixture.take_deliveries(1).len(), 1, "{kind:?}");
     }
 }
 

@@ -60,6 +60,11 @@ impl Library {
         matches!(self, Library::Careful | Library::Hulse)
     }
 
+    /// Whether it returns permits for the acknowledged messages of a batch too.
+    pub fn returns_permits_for_acked(self) -> bool {
+        self == Library::Go
+    }
+
     pub fn has_transactions(self) -> bool {
         self != Library::Cpp
     }

@@ -102,6 +102,7 @@ pub struct Receiver {
     topic: String,
     name: String,
     permits: i64,
+    library: Library,
     /// The schemas that were found, by version.
     schemas: BTreeMap<Bytes, Fetched>,
 }
@@ -166,6 +167,7 @@ impl Receiver {
             topic: topic.to_owned(),
             name,
             permits: 0,
+            library: client.library,
             schemas: BTreeMap::new(),
         })
     }
@@ -245,10 +247,10 @@ impl Receiver {
         if self.permits <= 0 && metadata.chunk_id() == 0 {
             self.fail("delivery without a permit", position);
         }
-        self.use_permits(
-            command,
-            (0..batch_size.unwrap_or(1)).filter(is_unacked).count(),
-        );
+        let is_charged =
+            |index: &u32| is_unacked(index) || self.library.returns_permits_for_acked();
+        let cost = (0..batch_size.unwrap_or(1)).filter(is_charged).count();
+        self.use_permits(command, cost);
         let mut arrival = Arrival::default();
         if command
             .consumer_epoch

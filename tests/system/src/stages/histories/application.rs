@@ -366,15 +366,9 @@ impl Draw {
         let groups_acks = self.chance(60) && !has_ack_receipts || is_python;
         let needs_index_acks =
             library == Library::HulseClient || library == Library::Go && has_transactions;
-        let mut receiver_queue = self.pick(&[1, 5, 100, 1000, 1000]);
-        // A partly acknowledged batch makes Go ask for more than its queue holds. It then stops reading its
-        // connection, so an application that waits for a response hangs.
-        if library == Library::Go && (has_transactions || has_ack_receipts) {
-            receiver_queue = 1000;
-        }
         ConsumerOptions {
             library,
-            receiver_queue,
+            receiver_queue: self.pick(&[1, 5, 100, 1000, 1000]),
             ack_timeout_ms: self.chance(timeout_percent).then_some(timeout_ms),
             nack_delay_ms: self.pick(&[100, 300]),
             ack_group_ms: if groups_acks { 100 } else { 0 },
