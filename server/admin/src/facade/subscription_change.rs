@@ -73,6 +73,15 @@ impl BrokerFacade {
 impl SubscriptionChange<'_> {
     /// Repeats `op` on all partitions until no expansion has overlapped it.
     pub async fn finish(&self, op: AdminOp) -> ApiResult<()> {
+        self.finish_on(op, |_| true).await
+    }
+
+    /// Like `finish`, for a change to only some partitions.
+    pub async fn finish_on(
+        &self,
+        op: AdminOp,
+        applies_to: impl Fn(&TopicName) -> bool,
+    ) -> ApiResult<()> {
         let deadline = Instant::now() + WAIT_MAX;
         // The caller knows nothing of the partitions of an interrupted expansion.
         let mut covered = (!self.at_start.has_interrupted_expansion()).then_some(self.at_start);
@@ -81,13 +90,14 @@ impl SubscriptionChange<'_> {
             if covered == Some(current) {
                 return Ok(());
             }
-            self.repeat(&op, current.all_partitions()).await?;
+            let partitions = self.topic.partitions(current.all_partitions());
+            self.repeat(&op, Vec::from_iter(partitions.filter(&applies_to)))
+                .await?;
             covered = Some(current);
         }
     }
 
-    async fn repeat(&self, op: &AdminOp, count: u32) -> ApiResult<()> {
-        let partitions = Vec::from_iter(self.topic.partitions(count));
+    async fn repeat(&self, op: &AdminOp, partitions: Vec<TopicName>) -> ApiResult<()> {
         let execute = |partition| self.broker.execute(partition, op.clone());
         for result in self.broker.each(&partitions, execute).await {
             // The subscription is deleted already, or will be copied with the change in it.

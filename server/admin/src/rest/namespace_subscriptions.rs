@@ -4,7 +4,7 @@
 use super::prelude::*;
 use super::redrive_access::authorize_on_each;
 use hulse_events::AdminOp;
-use hulse_model::bundle::topic_hash;
+use hulse_model::bundle::Bundle;
 use hulse_model::{NamespaceName, TopicName};
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ async fn clear_backlog(
     Namespace(namespace): Namespace,
     target: Target,
 ) -> ApiResult<Empty> {
-    let topics = topics(&broker, &namespace, target.bundle()).await?;
+    let bundle = bundle_of(&broker, &namespace, &target).await?;
+    let topics = topics(&broker, &namespace, bundle.as_ref()).await?;
     if let Some(subscription) = target.subscription() {
         authorize_on_each(&broker, &caller, &topics, subscription).await?;
     }
@@ -44,14 +45,12 @@ async fn unsubscribe(
     Subscription(subscription): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
-    // A bundle has only some partitions of a topic, and the others keep their subscription.
-    let partitioned = match target.bundle() {
-        Some(_) => Vec::new(),
-        None => partitioned_among(&topics(&broker, &namespace, None).await?),
-    };
+    // Any partitioned topic of the namespace can get a new partition in the bundle.
+    let partitioned = partitioned_among(&topics(&broker, &namespace, None).await?);
     let begin = |topic| broker.begin_subscription_change(topic);
     let changes = broker.try_each(&partitioned, begin).await?;
-    let topics = topics(&broker, &namespace, target.bundle()).await?;
+    let bundle = bundle_of(&broker, &namespace, &target).await?;
+    let topics = topics(&broker, &namespace, bundle.as_ref()).await?;
     authorize_on_each(&broker, &caller, &topics, &subscription).await?;
     let op = (broker.unsubscription(&topics, subscription.clone(), false)).await?;
     let unsubscribe = |topic| broker.execute_if_exists(topic, op.clone());
@@ -61,7 +60,11 @@ async fn unsubscribe(
         subscription,
         force: false,
     };
-    let results = broker.each(&changes, |change| change.finish(repetition.clone()));
+    let results = broker.each(&changes, |change| {
+        change.finish_on(repetition.clone(), |partition| {
+            is_in(bundle.as_ref(), partition)
+        })
+    });
     results.await.into_iter().collect::<ApiResult<()>>()?;
     Ok(Empty::NoContent)
 }
@@ -73,16 +76,28 @@ fn partitioned_among(topics: &[TopicName]) -> Vec<TopicName> {
     Vec::from_iter(names.iter().filter_map(|name| TopicName::parse(name).ok()))
 }
 
+/// `None` stands for the whole namespace.
+async fn bundle_of(
+    broker: &BrokerFacade,
+    namespace: &NamespaceName,
+    target: &Target,
+) -> ApiResult<Option<Bundle>> {
+    match target.bundle() {
+        Some(name) => Ok(Some(broker.bundle(namespace, name).await?)),
+        None => Ok(None),
+    }
+}
+
+fn is_in(bundle: Option<&Bundle>, topic: &TopicName) -> bool {
+    bundle.is_none_or(|bundle| bundle.contains(topic))
+}
+
 async fn topics(
     broker: &BrokerFacade,
     namespace: &NamespaceName,
-    bundle: Option<&str>,
+    bundle: Option<&Bundle>,
 ) -> ApiResult<Vec<TopicName>> {
-    let mut names = broker.persistent_topics(namespace, false).await?;
-    if let Some(bundle) = bundle {
-        let range = broker.bundle(namespace, bundle).await?.range;
-        names.retain(|name| range.contains(topic_hash(name)));
-    }
+    let names = broker.persistent_topics(namespace, false).await?;
     let topics = names.iter().filter_map(|name| TopicName::parse(name).ok());
-    Ok(topics.collect())
+    Ok(topics.filter(|topic| is_in(bundle, topic)).collect())
 }

@@ -2,7 +2,8 @@
 
 use super::{Cluster, Node, TOPICS, eventually};
 use hulse_events::{AdminOp, Control};
-use hulse_model::TopicName;
+use hulse_model::bundle::topic_hash;
+use hulse_model::{Bundles, TopicName};
 use hulse_resources::topics;
 use serde_json::{Value, json};
 
@@ -64,6 +65,23 @@ async fn a_subscription_that_is_created_or_deleted_meanwhile_is_so_on_all_partit
     for found in during_expansion(&cluster, "swept", ["POST", path, ""]).await {
         assert!(found["s"].is_object() && found["z"].is_null(), "{found}");
     }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_subscription_that_a_bundle_loses_meanwhile_stays_only_in_the_other_bundles() {
+    let cluster = Cluster::start().await;
+    create(&cluster.nodes[0], "p").await;
+    // The second node owns this bundle.
+    let range = Bundles::equal(4).ranges().nth(1).unwrap();
+    let path = format!("/admin/v2/namespaces/public/default/{range}/unsubscribe/z");
+    let found = during_expansion(&cluster, "p", ["POST", &path, ""]).await;
+    let topic = TopicName::parse("p").unwrap();
+    let is_in_bundle = |partition: TopicName| range.contains(topic_hash(partition.as_str()));
+    let expected = Vec::from_iter(topic.partitions(PARTITIONS).map(is_in_bundle));
+    assert!(expected[2..].contains(&true));
+    let is_deleted = Vec::from_iter(found.iter().map(|all| all["z"].is_null()));
+    assert_eq!(is_deleted, expected);
     cluster.stop().await;
 }
 
