@@ -60,9 +60,15 @@ async fn a_subscription_that_is_created_or_deleted_meanwhile_is_so_on_all_partit
     for found in during_expansion(&cluster, "deleted", ["DELETE", &path, ""]).await {
         assert!(found["s"].is_object() && found["z"].is_null(), "{found}");
     }
-    create(&cluster.nodes[0], "swept").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_subscription_that_the_namespace_loses_meanwhile_stays_on_no_partition() {
+    let cluster = Cluster::start().await;
+    create(&cluster.nodes[0], "p").await;
     let path = "/admin/v2/namespaces/public/default/unsubscribe/z";
-    for found in during_expansion(&cluster, "swept", ["POST", path, ""]).await {
+    for found in during_expansion(&cluster, "p", ["POST", path, ""]).await {
         assert!(found["s"].is_object() && found["z"].is_null(), "{found}");
     }
     cluster.stop().await;
