@@ -193,6 +193,9 @@ fn a_large_response_waits_for_the_callers_unsent_ones() {
         std::thread::scope(|scope| {
             for mut socket in sockets {
                 scope.spawn(move || {
+                    // The last one waits while the list is built about twenty times. If the broker
+                    // never gives it a turn, it gets 503.
+                    socket.set_read_timeout(None).unwrap();
                     assert_eq!(status(&mut socket), 200);
                     let length = std::io::copy(&mut socket, &mut std::io::sink()).unwrap();
                     assert!(length > 5_000_000);
