@@ -6,6 +6,7 @@ mod dead_letters;
 mod etcd;
 mod racks;
 mod restore;
+mod restore_lost_bookies;
 mod sharing;
 mod start_order;
 mod support;

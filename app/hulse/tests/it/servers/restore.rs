@@ -5,15 +5,15 @@ use hulse_auto_recovery::{Store, ledger};
 use hulse_client::Client;
 use hulse_metadata_store::Expect;
 use hulse_model::paths::ledgers;
-use hulse_test_servers::{Broker, Metadata, MetadataKind, Server};
+use hulse_test_servers::{Broker, Metadata, MetadataKind};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::Path;
 
-const TOPIC: &str = "pulsar/system/evolving";
+pub const TOPIC: &str = "pulsar/system/evolving";
 
 /// Returns the last sequence id that the broker knew before.
-fn publish(broker: &Broker, numbers: Range<u64>) -> Option<u64> {
+pub fn publish(broker: &Broker, numbers: Range<u64>) -> Option<u64> {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = Client::connect(&broker.url).await.unwrap();
         let producer = client.producer(TOPIC).name("p").create().await.unwrap();
@@ -205,107 +205,6 @@ fn the_policies_of_the_backup_delete_nothing_until_the_restore_is_finished() {
     let unload = format!("/admin/v2/persistent/{TOPIC}/unload");
     assert_eq!(http(&broker.http, "PUT", &unload, "").0, 204);
     eventually(|| backlog() == 0);
-}
-
-/// Four bookies at 2/2/2 get 200 messages after a backup, in ledgers of five. Some bookies are then lost.
-fn restore_without(
-    lost_count: usize,
-    check: impl FnOnce(&Value, &Metadata, &Broker, &mut [Server]),
-) {
-    let mut store = Metadata::start(MetadataKind::ZooKeeper, 1).unwrap();
-    store.initialize().unwrap();
-    let settings = [
-        "managedLedgerDefaultEnsembleSize=2",
-        "managedLedgerDefaultWriteQuorum=2",
-        "managedLedgerDefaultAckQuorum=2",
-        "managedLedgerMaxEntriesPerLedger=5",
-        "managedLedgerMinLedgerRolloverTimeMinutes=0",
-        "metadataStoreSessionTimeoutMillis=4000",
-    ];
-    let ids = ["b0", "b1", "b2", "b3"];
-    let mut bookies =
-        ids.map(|id| spawn_bookie(&store, &["zkTimeout=4000", &format!("bookieId={id}")]));
-    let mut broker = spawn_broker(&store, &settings);
-    wait_until_ready(bookies.each_mut());
-    wait_until_ready([&mut broker.server]);
-    let subscription = format!("/admin/v2/persistent/{TOPIC}/subscription/s");
-    assert_eq!(http(&broker.http, "PUT", &subscription, "").0, 204);
-    let backup = store.back_up(Path::new("")).unwrap();
-    publish(&broker, 0..200);
-    broker.server.kill().unwrap();
-    bookies.iter_mut().for_each(|bookie| bookie.kill().unwrap());
-
-    store.restore(Path::new(""), &backup).unwrap();
-    let mut accept = vec![
-        "cluster",
-        "accept-restore",
-        "--json",
-        "--metadata-store",
-        store.url(),
-    ];
-    eventually(|| hulse(&["cluster", "begin-restore", "--metadata-store", store.url()]).is_ok());
-    accept.extend(ids[..lost_count].iter().flat_map(|id| ["--lost", id]));
-    bookies[lost_count..]
-        .iter_mut()
-        .for_each(|bookie| bookie.restart().unwrap());
-    let mut report = Err(String::new());
-    eventually(|| {
-        report = hulse(&accept);
-        report.is_ok()
-    });
-    broker.server.restart().unwrap();
-    wait_until_healthy(&broker.http);
-    check(
-        &serde_json::from_str(&report.unwrap()).unwrap(),
-        &store,
-        &broker,
-        &mut bookies[lost_count..],
-    );
-}
-
-fn sum_of_entries(ledgers: &Value) -> u64 {
-    let is_of_topic = |ledger: &&Value| ledger["label"].as_str().unwrap().ends_with("evolving");
-    let of_topic = ledgers.as_array().unwrap().iter().filter(is_of_topic);
-    of_topic
-        .filter_map(|ledger| ledger["entries"].as_u64())
-        .sum()
-}
-
-#[test]
-#[ignore = "needs ZooKeeper"]
-fn newer_ledgers_get_back_the_copies_that_a_lost_bookie_had() {
-    restore_without(1, |report, store, broker, bookies| {
-        assert_eq!(sum_of_entries(&report["kept"]), 200, "{report}");
-        assert_eq!(report["mayLackNewerLedgers"], false);
-        let run = |arguments: &[&str]| {
-            hulse(&[&["cluster"], arguments, &["--metadata-store", store.url()]].concat())
-        };
-        eventually(|| run(&["check", "--repair"]).is_ok());
-        // With two copies of each, the loss of one more bookie loses nothing.
-        bookies[0].kill().unwrap();
-        let received = hulse(&["consume", TOPIC, "-ss", "-n200", "--url", &broker.url]).unwrap();
-        assert!(
-            received
-                .lines()
-                .eq((0..200).map(|number| number.to_string())),
-            "{received}"
-        );
-    });
-}
-
-#[test]
-#[ignore = "needs ZooKeeper"]
-fn a_newer_ledger_that_only_lost_bookies_had_is_named() {
-    restore_without(2, |report, _, _, _| {
-        let (kept, lost) = (
-            sum_of_entries(&report["kept"]),
-            sum_of_entries(&report["ledgers"]),
-        );
-        // Of several in a row only the last is known, and nothing names the topic's last ledger.
-        assert!(lost > 0 && kept + lost <= 200, "{report}");
-        assert_eq!(report["ledgers"][0]["kind"], "missing", "{report}");
-        assert_eq!(report["mayLackNewerLedgers"], true);
-    });
 }
 
 /// Sends the numbers to a topic, and acknowledges the first `acked` of its backlog on the subscription `s`.
