@@ -28,6 +28,10 @@ pub fn run(workspace: &Workspace, podman: &Podman) -> Result<()> {
         archive.arg(&released).current_dir(&workspace.root),
         LONG_TIMEOUT,
     )?;
+    // The released chart names an older etcd.
+    let mut show_values = Command::new(&program);
+    show_values.args(["show", "values"]).arg(&released);
+    podman.build_etcd(&run_checked(&mut show_values, LONG_TIMEOUT)?)?;
     let current = podman.directory().join("current");
     std::os::unix::fs::symlink(workspace.root.join("deploy/helm/hulse"), &current)?;
 

@@ -126,17 +126,17 @@ impl Podman {
         let mut command = podman.command("podman");
         command.args(load.split(' ').skip(1));
         run_checked(command.current_dir(packages.path()), LONG_TIMEOUT)?;
-        podman.build_etcd(workspace)?;
+        let values = workspace.root.join("deploy/helm/hulse/values.yaml");
+        podman.build_etcd(&std::fs::read_to_string(values)?)?;
         Ok(podman)
     }
 
     /// No registry is used, so the image of the deployments' etcd is Hulse's with this machine's etcd.
-    fn build_etcd(&self, workspace: &Workspace) -> Result<()> {
-        let values: Value = yaml_serde::from_str(&std::fs::read_to_string(
-            workspace.root.join("deploy/helm/hulse/values.yaml"),
-        )?)?;
+    /// It gets the name that these values of a chart have for it.
+    pub fn build_etcd(&self, chart_values: &str) -> Result<()> {
+        let values: Value = yaml_serde::from_str(chart_values)?;
         let context = self.directory().join("etcd-image");
-        std::fs::create_dir(&context)?;
+        std::fs::create_dir_all(&context)?;
         std::fs::copy(prepare::etcd_program()?, context.join("etcd"))?;
         std::fs::write(
             context.join("Containerfile"),
