@@ -148,12 +148,13 @@ fn memory_that_the_prefetch_has_freed_is_no_pressure() {
         let consumer = consumer.staging(staging).subscribe().await.unwrap();
         let coverage = || consumer.coverage().unwrap();
         let mut count = 12_000;
-        while coverage().memory.used < LIMIT as u64 / 2 {
+        while coverage().memory.used < LIMIT as u64 * 60 / 100 {
             count -= consume(&consumer, 20).await.len();
             tokio::time::sleep(SOON).await;
         }
-        // Above the high-water mark, and below the critical one.
-        let application = vec![1_u8; LIMIT * 86 / 100 - status("VmRSS:")];
+        // This takes the memory above the high-water mark of 75%. It stays below the critical mark of 90%
+        // even if the prefetch fills its 67.5% before the consumer's next measurement.
+        let application = vec![1_u8; LIMIT * 20 / 100];
         eventually(|| coverage().memory.used > LIMIT as u64 * 7 / 10).await;
         consume_together(std::slice::from_ref(&consumer), count, Duration::ZERO).await;
         eventually(|| (coverage().state, coverage().active) == (CoverageState::Full, 18)).await;
