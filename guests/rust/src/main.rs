@@ -22,6 +22,7 @@ mod together;
 
 use place::Place;
 use std::process::ExitCode;
+use tokio::runtime::Builder;
 
 /// What went wrong.
 type Problem = Box<dyn std::error::Error + Send + Sync>;
@@ -125,9 +126,18 @@ async fn play(name: &str, place: &mut Place) -> Outcome {
     }
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> std::io::Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut runtime = if arguments.first().is_some_and(|first| first == "--own") {
+        // `Place::kill` pauses the client by blocking this one thread.
+        Builder::new_current_thread()
+    } else {
+        Builder::new_multi_thread()
+    };
+    Ok(runtime.enable_all().build()?.block_on(run(arguments)))
+}
+
+async fn run(arguments: Vec<String>) -> ExitCode {
     if let [first, url, topic, count] = arguments.as_slice()
         && first == crashes::SENDS_UNTIL_KILLED
     {

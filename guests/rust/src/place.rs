@@ -53,11 +53,26 @@ impl Place {
         Ok(Place { url, http, own })
     }
 
-    /// Kills it without a warning, asks `when_gone`, and starts it again at the same place.
-    pub async fn kill_and_start(&mut self, when_gone: impl FnOnce() -> Outcome) -> Outcome {
+    /// Sends SIGKILL, and blocks the runtime's only thread until the process is gone.
+    ///
+    /// The kernel can close a killed process's connections before its listener. A client that ran
+    /// meanwhile would connect again and be reset in the handshake, which ends the crate's consumer
+    /// for good (`cut-in-handshake` in docs/reference/clients.md).
+    pub fn kill(&mut self) -> Outcome {
         let own = self.own.as_mut().ok_or("this broker is not ours to kill")?;
-        own.process.kill().await?;
-        when_gone()?;
+        own.process.start_kill()?;
+        while own.process.try_wait()?.is_none() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+
+    /// Starts the killed broker again, with the same ports and directory.
+    pub async fn start_again(&mut self) -> Outcome {
+        let own = self
+            .own
+            .as_mut()
+            .ok_or("this broker is not ours to start")?;
         let (port, web) = (port_of(&self.url), port_of(&self.http));
         own.process = start(&own.binary, &own.directory, port, web).await?.0;
         Ok(())

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -287,6 +288,35 @@ impl Load {
         }
         Ok(())
     }
+
+    /// Kills the broker under unconfirmed sends, and sends `numbers` while it starts again.
+    async fn send_through_kill(&mut self, place: &mut Place, numbers: Range<usize>) -> Outcome {
+        place.kill()?;
+        if self.under_way.load(Ordering::Relaxed) == 0 {
+            return Err("nothing was under way at a kill".into());
+        }
+        let (sent, started) = tokio::join!(self.send(numbers), place.start_again());
+        started?;
+        sent
+    }
+
+    async fn wait_for_receipts(&mut self) -> Outcome {
+        for receipt in self.receipts.drain(..) {
+            receipt.await??;
+        }
+        Ok(())
+    }
+}
+
+async fn wait_for_consumer(place: &Place, topic: &str) -> Outcome {
+    let deadline = Instant::now() + RECEIVE;
+    while place.consumers(topic).await? == 0 {
+        if Instant::now() > deadline {
+            return Err("the consumer did not subscribe again".into());
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
 }
 
 /// A broker killed under a producer that keeps sending: everything confirmed is there, in the order it was sent.
@@ -300,22 +330,18 @@ pub async fn kill_with_resend(place: &mut Place) -> Outcome {
         under_way: Arc::default(),
     };
     let total = small(60, 3000);
-    let kills = [total / 4, total / 3 * 2];
-    load.send(0..kills[0]).await?;
-    for next in [kills[0]..kills[1], kills[1]..total] {
-        let under_way = Arc::clone(&load.under_way);
-        let restart = place.kill_and_start(|| match under_way.load(Ordering::Relaxed) {
-            0 => Err("nothing was under way at a kill".into()),
-            _ => Ok(()),
-        });
-        // The producer goes on meanwhile.
-        let (sent, restarted) = tokio::join!(load.send(next), restart);
-        sent?;
-        restarted?;
-    }
-    for receipt in load.receipts {
-        receipt.await??;
-    }
+    let (first_kill, reconnected, second_kill) = (total / 4, total / 2, total / 3 * 2);
+    load.send(0..first_kill).await?;
+    load.send_through_kill(place, first_kill..reconnected)
+        .await?;
+    // The crate's consumer also ends if a kill interrupts its reconnection, so the second kill waits
+    // for that. The last receipt shows that the client has read the response to its SUBSCRIBE.
+    wait_for_consumer(place, &name).await?;
+    load.send(reconnected..reconnected + 1).await?;
+    load.wait_for_receipts().await?;
+    load.send(reconnected + 1..second_kill).await?;
+    load.send_through_kill(place, second_kill..total).await?;
+    load.wait_for_receipts().await?;
     let (mut known, mut last) = (BTreeSet::new(), None);
     while known.len() < total {
         let message = receive(&mut consumer).await?;
