@@ -291,6 +291,8 @@ impl Load {
 
     /// Kills the broker under unconfirmed sends, and sends `numbers` while it starts again.
     async fn send_through_kill(&mut self, place: &mut Place, numbers: Range<usize>) -> Outcome {
+        // The client shares this thread, and has not yet written the last sends.
+        tokio::task::yield_now().await;
         place.kill()?;
         if self.under_way.load(Ordering::Relaxed) == 0 {
             return Err("nothing was under way at a kill".into());
